@@ -10,6 +10,7 @@ const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
 const LOCAL_STEPS: &str = "tests/test_local_steps.py";
 const OUTBOX: &str = "tests/test_outbox.py";
+const CACHES: &str = "tests/test_django_caches.py";
 const CELERY_WORKER: &str = "tests/test_celery_worker.py";
 const SAGAS: [&str; 3] = [
     "tests/test_sagas.py",
@@ -54,7 +55,15 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
 /// Proves: docs/use/contract.md holds with each driver for MariaDB and MySQL, and `once`, local steps and outboxes work.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
-    let files = [CONTRACT, COSTS, ONCE, REGISTERED, LOCAL_STEPS, OUTBOX];
+    let files = [
+        CONTRACT,
+        COSTS,
+        ONCE,
+        REGISTERED,
+        LOCAL_STEPS,
+        OUTBOX,
+        CACHES,
+    ];
     with_mysql(pytest(&files)?).await
 }
 

@@ -36,7 +36,7 @@ impl Server {
         Ok(Self::Mysql(server))
     }
 
-    pub(super) async fn session(&self) -> anyhow::Result<Session> {
+    pub(crate) async fn session(&self) -> anyhow::Result<Session> {
         let url = self.url();
         Ok(match self {
             Self::Postgres(_) => {
@@ -59,13 +59,13 @@ impl Server {
 }
 
 /// A connection of the application.
-pub(super) enum Session {
+pub(crate) enum Session {
     Postgres(Box<triumvir_postgres::Console>),
     Mysql(Box<triumvir_mariadb::Console>),
 }
 
 impl Session {
-    pub(super) async fn run(&mut self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
+    pub(crate) async fn run(&mut self, statements: &str) -> anyhow::Result<Vec<Vec<String>>> {
         Ok(match self {
             Self::Postgres(console) => console.rows(statements).await?,
             // The adapter's sessions are closed when they are idle.

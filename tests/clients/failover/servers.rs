@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use triumvir_testkit::{Mariadb, Relay};
 use triumvir_tests::{DEADLINE, Shop, wait};
 
-use crate::brokers::outbox::rig::Server;
+use crate::brokers::outbox::rig::{Server, Session};
 use crate::databases::mariadb::failover::moving_address;
 
 /// How the waits for the standby end.
@@ -26,6 +26,8 @@ pub(super) struct Pair {
     pub(super) address: SocketAddr,
     target: watch::Sender<SocketAddr>,
     primary: Server,
+    /// At MariaDB's wait point `AFTER_COMMIT`, even the first query of a new session can wait for the standby.
+    administrator: Mutex<Session>,
     /// The standby, and the network between the two.
     standby: Option<(Server, Relay)>,
 }
@@ -82,7 +84,10 @@ impl Pair {
 
     async fn of([primary, standby]: [Server; 2], link: Relay) -> anyhow::Result<Self> {
         let (target, targets) = watch::channel(address(&primary));
+        let mut administrator = primary.session().await?;
+        administrator.run("select 1").await?;
         Ok(Self {
+            administrator: administrator.into(),
             address: moving_address(targets).await?,
             target,
             primary,
@@ -137,17 +142,18 @@ impl Pair {
             Waits::Cancelled => ["pg_cancel_backend", "kill query"],
             Waits::Killed => ["pg_terminate_backend", "kill"],
         };
+        let mut session = self.administrator.lock().await;
         if self.is_postgres() {
             let all = format!(
                 "select {function}(pid) from pg_stat_activity where wait_event = 'SyncRep'"
             );
-            return Ok(self.sql("orders", &all).await?.len());
+            return Ok(session.run(&all).await?.len());
         }
         let all = "select id from information_schema.processlist where state like '%semi-sync%'";
-        let all = self.sql("orders", all).await?;
+        let all = session.run(all).await?.concat();
         for id in &all {
             // The session may have ended meanwhile.
-            let _ = self.sql("orders", &format!("{kill} {id}")).await;
+            let _ = session.run(&format!("{kill} {id}")).await;
         }
         Ok(all.len())
     }
