@@ -22,6 +22,11 @@ public final class OutboxAutoConfiguration {
     /** A bean that is itself a supplier would be taken for a function of Spring Cloud. */
     record Traced(Supplier<String> parent) {}
 
+    @Bean
+    static LocalTransactions triumvirLocalTransactions() {
+        return new LocalTransactions();
+    }
+
     /** It looks for the data source only at a write, so an application that uses no outbox needs none. */
     @Bean
     @ConditionalOnMissingBean

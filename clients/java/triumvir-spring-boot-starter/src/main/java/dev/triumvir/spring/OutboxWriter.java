@@ -14,7 +14,6 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
-import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
@@ -29,8 +28,6 @@ public final class OutboxWriter implements Outbox.Writer {
 
     private final DataSource source;
     private final Standby standby = new Standby();
-    /** Whether the pool's connections commit by themselves. Null until that matters. */
-    private volatile Boolean lendsAutoCommit;
 
     /** Takes the data source of the database that has the table. */
     public OutboxWriter(DataSource source) {
@@ -63,15 +60,17 @@ public final class OutboxWriter implements Outbox.Writer {
             row.insert(connection);
             return;
         }
-        boolean isInCallback = ThreadTransactions.isInCallback();
         boolean isManaged = ThreadTransactions.manages(source);
         if (isManaged && !connection.getAutoCommit()) {
-            if (isInCallback) {
-                insertInCallback(row, connection);
-            } else {
-                row.insert(connection);
+            switch (LocalTransactions.of(source)) {
+                case OPEN -> row.insert(connection);
+                case ENDED -> insertAlone(row, connection);
+                case UNKNOWN ->
+                    throw new IllegalTransactionStateException("the row might never commit, because its transaction"
+                            + " has failed to end, or its transaction manager is not a bean: write it before the commit");
             }
-        } else if (!isInTransaction || (isInCallback && (isManaged || DataSourcePool.isBehind(source)))) {
+        } else if (!isInTransaction
+                || ((isManaged || DataSourcePool.isBehind(source)) && ThreadTransactions.isInCallback())) {
             insertAlone(row, connection);
         } else {
             throw new IllegalTransactionStateException("the row would not commit or roll back with the transaction,"
@@ -79,69 +78,14 @@ public final class OutboxWriter implements Outbox.Writer {
         }
     }
 
-    /** The connection's transaction is over, unless the callback has begun it, or is that of another manager. */
-    private void insertInCallback(Outbox.Row row, Connection connection) throws SQLException {
-        if (ThreadTransactions.hasOtherThan(source)) {
-            insertBesideOthers(row, connection);
-        } else if (TransactionSynchronizationManager.isSynchronizationActive()) {
-            row.insert(connection);
-            TransactionSynchronizationManager.registerSynchronization(new LateCommit());
-        } else {
-            insertAlone(row, connection);
-        }
-    }
-
-    /**
-     * A commit could split a transaction that is still open, so the row relies on its manager. That commits it when it
-     * turns autocommit on again, or else only in a transaction that the callback has begun.
-     */
-    private void insertBesideOthers(Outbox.Row row, Connection connection) throws SQLException {
-        if (lendsAutoCommit == null) {
-            try (Connection fresh = source.getConnection()) {
-                lendsAutoCommit = fresh.getAutoCommit();
-            }
-        }
-        if (!lendsAutoCommit && !ThreadTransactions.isCallbackTransactional()) {
-            throw new IllegalTransactionStateException("the row might never commit, because one of this thread's"
-                    + " transactions has ended: write it before the commit, or with the propagation REQUIRES_NEW");
-        }
-        row.insert(connection);
-    }
-
     /** A pool whose connections do not commit by themselves would drop the row. */
     private void insertAlone(Outbox.Row row, Connection connection) throws SQLException {
         Receipt receipt = standby.receipt(connection);
         row.insert(connection);
-        commit(connection, receipt);
-    }
-
-    private static void commit(Connection connection, Receipt receipt) throws SQLException {
         if (!connection.getAutoCommit()) {
             connection.commit();
         }
         receipt.require(STANDBY_PATIENCE);
-    }
-
-    /** Commits what the manager has not. If it is registered in {@code afterCommit}, it gets only the last call. */
-    private final class LateCommit implements TransactionSynchronization {
-        private boolean isDone;
-
-        @Override
-        public void afterCommit() {
-            isDone = true;
-            ConnectionCallback<Boolean> commit = connection -> {
-                commit(connection, standby.receipt(connection));
-                return true;
-            };
-            new JdbcTemplate(source).execute(commit);
-        }
-
-        @Override
-        public void afterCompletion(int status) {
-            if (status == STATUS_COMMITTED && !isDone) {
-                afterCommit();
-            }
-        }
     }
 
     private static boolean isPresent(String name) {

@@ -26,6 +26,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.dao.DataAccessResourceFailureException;
+import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -181,17 +182,55 @@ class OutboxBeanTest {
             var other = new TransactionTemplate(new DataSourceTransactionManager(stock));
             Runnable publish = () -> context.getBean(Outbox.class).publish(at, "orders", "beside");
             Runnable late = () -> other.executeWithoutResult(status -> afterCommit(publish));
-            if (autoCommit) {
-                rollBack(context, late);
-            } else {
-                refused(context, late);
-                Runnable joined = () -> context.getBean(Shop.Transactions.class).required(publish);
-                other.executeWithoutResult(status -> refused(context, () -> afterCommit(joined)));
-            }
+            rollBack(context, late);
             other.executeWithoutResult(
                     status -> afterCommit(() -> context.getBean(Shop.Transactions.class).requiresNew(publish)));
             other.setPropagationBehavior(TransactionDefinition.PROPAGATION_SUPPORTS);
             rollBack(context, () -> other.executeWithoutResult(status -> publish.run()));
+            assertThat(parts("true")).hasSize(1);
+        }
+    }
+
+    @Test
+    void aCallbackThatJoinsTheEndedTransactionCommitsItsRowBesideAnotherManager() throws Exception {
+        try (ConfigurableApplicationContext context = withoutAutoCommit().with(Listener.class).run()) {
+            var stock = new DriverManagerDataSource(Servers.stock().url("stock"), Servers.stock().user(), "");
+            var other = new TransactionTemplate(new DataSourceTransactionManager(stock));
+            var own = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
+            Shop.Transactions transactions = context.getBean(Shop.Transactions.class);
+            Runnable publish = () -> context.getBean(Outbox.class).publish(at, "orders", "joined");
+            int rows = 0;
+            for (Runnable callback : List.<Runnable>of(
+                    () -> own.executeWithoutResult(status -> publish.run()),
+                    () -> transactions.required(() -> transactions.required(publish)),
+                    () -> transactions.required(publish),
+                    publish)) {
+                other.executeWithoutResult(status -> transactions.required(() -> afterCommit(callback)));
+                assertThat(parts("true")).hasSize(++rows);
+                other.executeWithoutResult(status -> transactions.required(() -> context.publishEvent(callback)));
+                assertThat(parts("true")).hasSize(++rows);
+            }
+        }
+    }
+
+    @Test
+    void aCallbackLearnsThatItsRowIsNotCommitted() throws Exception {
+        try (ConfigurableApplicationContext context = withoutAutoCommit().run()) {
+            DataSource source = context.getBean(DataSource.class);
+            Runnable publish = () -> context.getBean(Outbox.class).publish(at, "orders", "lost");
+            Runnable failsToCommit = () -> {
+                new JdbcTemplate(source).execute(
+                        "create table twice (id int unique initially deferred); insert into twice values (1), (1)");
+                publish.run();
+            };
+            assertThatThrownBy(() -> context.getBean(Shop.Transactions.class).required(() -> afterCommit(failsToCommit)))
+                    .isInstanceOf(DuplicateKeyException.class);
+
+            var noBean = new TransactionTemplate(new DataSourceTransactionManager(source));
+            assertThatThrownBy(() -> noBean.executeWithoutResult(status -> afterCommit(publish)))
+                    .isInstanceOf(IllegalTransactionStateException.class);
+            assertThat(parts("true")).isEmpty();
+            noBean.executeWithoutResult(status -> publish.run());
             assertThat(parts("true")).hasSize(1);
         }
     }
@@ -245,6 +284,10 @@ class OutboxBeanTest {
 
     private static Shop.Builder onlyOutbox() {
         return Shop.builder().unset("triumvir").unset("spring.application").set("spring.jta.enabled", false);
+    }
+
+    private static Shop.Builder withoutAutoCommit() {
+        return onlyOutbox().set("spring.datasource.hikari.auto-commit", false);
     }
 
     private static IntConsumer withJpa(ConfigurableApplicationContext context) {
