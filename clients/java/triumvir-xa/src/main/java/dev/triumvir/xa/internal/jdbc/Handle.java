@@ -25,7 +25,6 @@ final class Handle {
 
     private final WrappedConnection owner;
     private final Member member;
-    private final SqlLink link;
     private final Guard guard;
     private volatile boolean isReturned;
     /** Whether {@code setAutoCommit(true)} may commit the application's own work, which can take any time. */
@@ -34,7 +33,6 @@ final class Handle {
     Handle(WrappedConnection owner, Member member, SqlLink link) {
         this.owner = owner;
         this.member = member;
-        this.link = link;
         guard = link.guard();
         var watched = new Watched(link.handle, null, null);
         InvocationHandler handler = (self, method, arguments) -> {
