@@ -57,17 +57,17 @@ final class LocalTransactions implements BeanPostProcessor, PriorityOrdered {
 
     /** A transaction's connection is the one that is bound while it begins. */
     private static final class Begin implements TransactionExecutionListener {
-        private final ThreadLocal<List<Object>> earlier = new ThreadLocal<>();
+        private static final ThreadLocal<List<Object>> EARLIER = new ThreadLocal<>();
 
         @Override
         public void beforeBegin(TransactionExecution transaction) {
-            earlier.set(holders().toList());
+            EARLIER.set(holders().toList());
         }
 
         @Override
         public void afterBegin(TransactionExecution transaction, Throwable failure) {
-            List<Object> others = earlier.get();
-            earlier.remove();
+            List<Object> others = EARLIER.get();
+            EARLIER.remove();
             if (failure == null && others != null && TransactionSynchronizationManager.isSynchronizationActive()) {
                 holders().filter(holder -> !others.contains(holder)).forEach(holder -> {
                     STATES.put(holder, State.OPEN);
