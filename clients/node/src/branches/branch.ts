@@ -60,7 +60,7 @@ export abstract class Branch {
    * somebody cancels its wait for the synchronous standby server.
    */
   abstract commitAndKeep(...statements: string[]): Promise<boolean>;
-  /** After a commit, begins a transaction at READ COMMITTED. */
+  /** After a commit, begins a transaction whose first query sees all that is committed and nothing else. */
   abstract beginAgain(): Promise<void>;
   /** As `commitAndKeep`, for writes whose only purpose is to follow what the branch has seen to the standby server. */
   abstract confirm(...writes: string[]): Promise<boolean>;

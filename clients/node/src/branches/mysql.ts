@@ -89,7 +89,7 @@ export class Mysql extends Branch {
   }
 
   beginAgain(): Promise<void> {
-    return this.start("read committed");
+    return this.start("repeatable read");
   }
 
   async confirm(...writes: string[]): Promise<boolean> {

@@ -107,6 +107,8 @@ export class Markers {
   /** Returns the marker if it exists. Throws unless it is durable. */
   async read(): Promise<Marker | undefined> {
     const work = async (branch: Branch) => {
+      // The first query sees the same at both levels. With a binary log of statements, InnoDB writes only at this one.
+      if (!isPostgres(branch)) branch.visit = { ...branch.visit, isolation: "repeatable read" };
       await branch.begin();
       const found = await this.confirmed(branch);
       if (found !== undefined) await branch.giveBack();
