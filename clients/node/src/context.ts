@@ -18,7 +18,7 @@ interface Scope {
 
 /** A branch that is taking its connection. */
 interface Opening {
-  /** The last one that it has got from a guarded pool. */
+  /** The last one that it has got from a guarded pool, or what else shows its warnings. */
   connection?: object;
 }
 
@@ -66,6 +66,12 @@ export function toOpen<R>(work: (opened: () => void) => R): R {
 export function opening(): Opening | undefined {
   const store = storage.getStore();
   return store && openings.get(store);
+}
+
+/** If the caller is opening a branch, `connection` shows the warnings of that branch. */
+export function noteOpened(connection?: object): void {
+  const branch = opening();
+  if (branch && connection) branch.connection = connection;
 }
 
 export function inside<R>(scope: Scope, work: () => R): R {

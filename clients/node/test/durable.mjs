@@ -113,15 +113,15 @@ describe("what is believed", () => {
     assert.deepEqual(hooks.sort(), numbers.sort());
   });
 
-  test("each library on pg sees the warning of a commit", async (test) => {
+  test("each library sees the warning of a commit", async (test) => {
     const allow = await atCommit(test, "raise warning 'the wait is cancelled'");
-    const failed = async (name) => {
+    const failed = async (name, wrap) => {
       const { open, close } = LIBRARIES[name];
-      const saga = await started(test, closing(guarded(await open("orders")), close), ignore);
+      const saga = await started(test, closing(wrap(await open("orders")), close), ignore);
       assert.match(await failure(saga), /standby server may lack/, name);
       return saga;
     };
-    const sagas = await Promise.all(["TypeORM", "Sequelize", "Drizzle", "Kysely", "Knex", "Prisma 8"].map(failed));
+    const sagas = await Promise.all(Object.keys(LIBRARIES).flatMap((name) => [failed(name, guarded), failed(name, (db) => db)]));
     await allow();
     for (const saga of sagas) assert.equal(await ending(saga), "done");
   });
@@ -136,7 +136,7 @@ describe("what is believed", () => {
     await assertRows(n, [n], []);
   });
 
-  test("if the driver hides warnings, a slow commit is not reported", async (test) => {
+  test("if the driver may hide warnings, a slow commit is not reported", async (test) => {
     const { open, close } = LIBRARIES["postgres.js"];
     const allow = await atCommit(test, "perform pg_sleep(1.05)");
     const saga = await started(test, closing(open("orders"), close), ignore);

@@ -139,6 +139,27 @@ describe("the outbox", () => {
 });
 
 if (isMysql) {
+  for (const name of ["Prisma", "TypeORM", "Drizzle", "Knex", "Kysely"]) {
+    test(`a row that is written to ${name} itself commits or is refused, also without autocommit`, async (test) => {
+      const { open, close, run, transaction } = registered[name].library;
+      const db = await open("orders");
+      test.after(() => close(db));
+      await writeThree(db);
+      assert.deepEqual(await takeRows(), THREE);
+      // Each library's pool has ten connections. These hold them all at once.
+      const all = shop.gate();
+      let held = 0;
+      const hold = (tx) => run(tx, "set autocommit = 0").then(() => (++held === 10 ? all.open() : all));
+      const patient = { maxWait: 90_000, timeout: 90_000 };
+      await Promise.all(Array.from({ length: 10 }, () => db.$transaction?.(hold, patient) ?? transaction(db, hold)));
+      if (name === "Kysely") await assert.rejects(writeThree(db), /autocommit is off/);
+      else await writeThree(db);
+      assert.deepEqual(await takeRows(), name === "Kysely" ? [] : THREE);
+      await client({ databases: { orders: db } }).transact((t) => t.at("orders", writeThree));
+      assert.deepEqual(await takeRows(), THREE);
+    });
+  }
+
   test("a row that is written to a pool without autocommit commits alone", async (test) => {
     const pool = shop.newPool("orders", undefined, 1);
     test.after(() => pool.end());

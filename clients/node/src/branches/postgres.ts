@@ -5,7 +5,7 @@
 // for the block's own transaction.
 
 import type { NativeSession } from "../drivers/native";
-import { watchWarnings } from "../drivers/pg";
+import { watchWarnings } from "../drivers/warnings";
 import type { Key } from "../receiving";
 import { Branch } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";

@@ -1,5 +1,6 @@
 // Drizzle, on pg, mysql2 or postgres.js. The handle wraps its transaction, so that each builder runs through the gate.
 
+import { bound, noteOpened } from "../context";
 import { observed, type Runner } from "./builders";
 import { inTurn, type Library, type Native } from "./driver";
 import { single, survive } from "./lenders";
@@ -24,15 +25,18 @@ export const drizzle: Library = {
     const kind = shape?.wire.kind ?? "postgres";
     return {
       kind,
-      withSession: (work, gate) =>
-        db.transaction((tx: Native) => {
+      withSession(work, gate) {
+        const note = bound(noteOpened);
+        return db.transaction((tx: Native) => {
+          if (kind === "postgres") note(shape ? connectionOf(tx) : client);
           const rowsOf = async (sql: string) => {
             const result = await tx.execute(sql);
             return kind === "mariadb" ? result[0] : (result.rows ?? result);
           };
           const query = inTurn(rowsOf, kind === "postgres");
           return work({ handle: handleOf(tx, new Level(gate)), query, isInTransaction: true, showsStatements: true });
-        }),
+        });
+      },
     };
   },
 
@@ -43,6 +47,11 @@ export const drizzle: Library = {
     return db;
   },
 };
+
+function connectionOf(tx: Native): object {
+  if (tx.session?.client) return tx.session.client;
+  throw new TypeError("this version of Drizzle is not supported: the package needs the `client` of a session");
+}
 
 function handleOf(tx: Native, level: Level): unknown {
   const own: Record<string | symbol, unknown> = {

@@ -2,6 +2,7 @@
 
 import { refuseStray } from "../context";
 import { type Gate, inTurn, type Library, type Native } from "./driver";
+import { IS_HANDLE } from "./native";
 
 const IS_GUARD = Symbol.for("triumvir.guard");
 const GUARD = {
@@ -9,9 +10,11 @@ const GUARD = {
   transformQuery: ({ node }: Native) => (refuseStray(), node),
   transformResult: async ({ result }: Native) => result,
 };
+// It marks a handle, and the copies that the application makes of it.
+const HANDLE = { [IS_HANDLE]: true, transformQuery: ({ node }: Native) => node, transformResult: GUARD.transformResult };
 
 /** As `CompiledQuery.raw`. */
-function raw(sql: string): object {
+export function raw(sql: string): object {
   return {
     sql,
     parameters: [],
@@ -81,6 +84,6 @@ function handleOf(db: Native, executor: Native, connection: Native, gate: Gate):
   // The constructor of a subclass may take other arguments.
   return new (db.withoutPlugins().constructor)({
     dialect,
-    plugins: executor.plugins.filter((one: Native) => !one[IS_GUARD]),
+    plugins: [...executor.plugins.filter((one: Native) => !one[IS_GUARD]), HANDLE],
   });
 }

@@ -1,20 +1,33 @@
 // Inserts a row of the outbox with each library. Its texts are always parameters.
+//
+// Without autocommit, a pool of MariaDB or MySQL would take the connection back with the row uncommitted, and the next
+// ROLLBACK there would undo it. So a row that is written to a pool is committed here, or refused.
 
-import type { Native } from "./driver";
+import { promisify } from "node:util";
+import { scopes } from "../context";
+import type { Method, Native } from "./driver";
+import { raw } from "./kysely";
 import { IS_HANDLE } from "./native";
+import { UNLIMITED } from "./prisma";
 import { shapeOf } from "./shapes";
 
 // A flag in the status of MariaDB and MySQL.
 const AUTOCOMMIT = 2;
 const TABLE = "triumvir_outbox";
 const INSERT = `INSERT INTO ${TABLE} (at, part) VALUES`;
+const NO_AUTOCOMMIT = "autocommit is off, so nothing would commit this row: give `outbox` a transaction of Kysely";
 
 /** Returns nothing if `db` is of no library that the package knows. */
 export function insertRow(db: Native, at: string, part: string): PromiseLike<unknown> | undefined {
   const has = (...methods: string[]) => methods.every((name) => typeof db?.[name] === "function");
   const values = [at, part];
   // Prisma, whose models can have any other name.
-  if (has("$executeRaw")) return db.$executeRaw`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
+  if (has("$executeRaw")) {
+    const insert = (own: Native) => own.$executeRaw`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
+    // A transaction has no `$extends`.
+    const isPool = has("$extends") && (db._activeProvider ?? "mysql") === "mysql";
+    return isPool ? db.$transaction(insert, UNLIMITED) : insert(db);
+  }
   // Prisma 8
   if (has("execute", "toSql") && db.raw?.sql) {
     const insert = db.raw.sql`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
@@ -23,12 +36,24 @@ export function insertRow(db: Native, at: string, part: string): PromiseLike<unk
   // postgres.js
   if (has("call", "unsafe")) return db`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
   // Knex
-  if (has("call", "raw")) return db.raw(`${INSERT} (?, ?)`, values);
+  if (has("call", "raw")) {
+    const isPool = /mysql|mariadb/.test(db.client?.dialect) && !db.isTransaction && !db.client[IS_HANDLE];
+    return isPool ? aloneInKnex(db, values) : db.raw(`${INSERT} (?, ?)`, values);
+  }
   // Kysely
-  if (has("insertInto")) return db.insertInto(TABLE).values({ at, part }).execute();
+  if (has("insertInto")) {
+    const insert = (own: Native) => own.insertInto(TABLE).values({ at, part }).execute();
+    return needsAutocommit(db) ? aloneInKysely(db, insert) : insert(db);
+  }
   // TypeORM's manager, or its query runner.
   const manager = has("createQueryBuilder") ? db : has("startTransaction") && db.manager;
-  if (manager) return manager.createQueryBuilder().insert().into(TABLE, ["at", "part"]).values({ at, part }).execute();
+  if (manager) {
+    const insert = manager.createQueryBuilder().insert().into(TABLE, ["at", "part"]).values({ at, part });
+    const own = manager.manager ?? manager;
+    const source = own.dataSource ?? own.connection;
+    const isPool = /^(mysql|mariadb)$/.test(source?.options?.type) && !own.queryRunner;
+    return isPool ? aloneInTypeorm(source.createQueryRunner("master"), insert) : insert.execute();
+  }
   // Sequelize's transaction
   if (has("afterCommit") && db.sequelize) {
     return db.sequelize.query(`${INSERT} ($1, $2)`, { transaction: db, bind: values, type: "INSERT" });
@@ -36,6 +61,8 @@ export function insertRow(db: Native, at: string, part: string): PromiseLike<unk
   if (has("getQueryInterface")) throw new TypeError("`outbox` needs Sequelize's transaction, not the Sequelize itself");
   // Drizzle. Only its own module could make a `sql` template, so this is what it asks of one.
   if (has("execute", "insert", "selectDistinct")) {
+    const below = shapeOf(db)?.core;
+    if (below?.getConnection) return insertAlone(below.promise(), values);
     const toQuery = ({ escapeParam }: Native) => ({
       sql: `${INSERT} (${escapeParam(0, at)}, ${escapeParam(1, part)})`,
       params: values,
@@ -49,7 +76,6 @@ export function insertRow(db: Native, at: string, part: string): PromiseLike<unk
   return promised.getConnection ? insertAlone(promised, values) : promised.execute(`${INSERT} (?, ?)`, values);
 }
 
-/** Without autocommit, the row would go back to the pool uncommitted, and the next ROLLBACK there would undo it. */
 async function insertAlone(pool: Native, values: string[]): Promise<void> {
   const taken = await pool.getConnection();
   try {
@@ -58,4 +84,42 @@ async function insertAlone(pool: Native, values: string[]): Promise<void> {
   } finally {
     taken.release();
   }
+}
+
+async function aloneInKnex(knex: Native, values: string[]): Promise<void> {
+  const taken = await knex.client.acquireConnection();
+  try {
+    // The application's `postProcessResponse` may change the result, but not what the connection answers here.
+    const send = promisify(taken.query).bind(taken);
+    const { serverStatus } = await send(`${INSERT} (?, ?)`, values);
+    if (!(serverStatus & AUTOCOMMIT) && !taken[IS_HANDLE]) await send("COMMIT");
+  } finally {
+    await knex.client.releaseConnection(taken);
+  }
+}
+
+async function aloneInTypeorm(runner: Native, insert: Native): Promise<void> {
+  try {
+    const result = await insert.setQueryRunner(runner).execute();
+    if (!(result.raw.serverStatus & AUTOCOMMIT) && !runner.isTransactionActive) await runner.query("COMMIT");
+  } finally {
+    await runner.release();
+  }
+}
+
+function needsAutocommit(kysely: Native): boolean {
+  const executor = kysely.getExecutor?.();
+  // Of the two servers, only PostgreSQL has transactional DDL.
+  if (!executor || kysely.isTransaction || executor.adapter.supportsTransactionalDdl) return false;
+  const mayBeRouted = scopes().some(({ branch }) => branch?.source.lender?.routes && !branch.visit.isRegistered);
+  return !mayBeRouted && !executor.plugins.some((one: Native) => one[IS_HANDLE]);
+}
+
+/** A Kysely on one connection looks like one on a pool, so a COMMIT could end a transaction of the application. */
+function aloneInKysely(kysely: Native, insert: Method): Promise<void> {
+  return kysely.connection().execute(async (taken: Native) => {
+    const { rows } = await taken.executeQuery(raw("SELECT 1 FROM DUAL WHERE @@autocommit"));
+    if (!rows.length) throw new TypeError(NO_AUTOCOMMIT);
+    await insert(taken);
+  });
 }

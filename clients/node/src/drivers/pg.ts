@@ -45,16 +45,6 @@ export const pg: Wire = {
   },
 };
 
-/** Returns whether the server warns during `work`. Returns nothing unless `client` is of pg, without pg-native. */
-export async function watchWarnings(client: Native, work: () => Promise<void>): Promise<boolean | undefined> {
-  if (!client?.getTypeParser || !client.connection) return void (await work());
-  let hasWarning = false;
-  const listener = ({ code }: Native) => (hasWarning ||= String(code).startsWith("01"));
-  client.on("notice", listener);
-  await work().finally(() => client.off("notice", listener));
-  return hasWarning;
-}
-
 function callbackOf(args: Native[]): Method | undefined {
   return [args[2], args[1], args[0]?.callback].find((one) => typeof one === "function");
 }

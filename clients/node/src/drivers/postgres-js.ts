@@ -1,6 +1,6 @@
 // postgres.js. Its queries are lazy, and may be fragments of others. So each passes the gate when it is awaited.
 
-import { opening, refuseEarlierWrite, refuseStray } from "../context";
+import { noteOpened, opening, refuseEarlierWrite, refuseStray } from "../context";
 import { ignore } from "../waiting";
 import { inTurn, type Library, type Method, type Native } from "./driver";
 import { Level } from "./levels";
@@ -23,11 +23,13 @@ export const postgresJs: Library = {
 
   driver: (sql) => ({
     kind: "postgres",
-    withSession: (work, gate) =>
-      sql.begin((tx: Native) => {
+    withSession(work, gate) {
+      noteOpened(sql);
+      return sql.begin((tx: Native) => {
         const query = inTurn((text) => tx.unsafe(text), true);
         return work({ handle: handleOf(tx, new Level(gate)), query, isInTransaction: true, showsStatements: true });
-      }),
+      });
+    },
   }),
 
   guard(sql) {

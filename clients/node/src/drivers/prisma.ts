@@ -1,13 +1,13 @@
 // Prisma 7, with a driver adapter. A client extension shows each operation to the gate.
 
 import { STRAY } from "../branches/mistakes";
-import { around, outside, refuseStray } from "../context";
+import { around, noteOpened, outside, refuseStray } from "../context";
 import { shared } from "../shared";
 import { type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
 import { Level } from "./levels";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.
-const UNLIMITED = { timeout: 2 ** 31 - 1, maxWait: 2 ** 31 - 1 };
+export const UNLIMITED = { timeout: 2 ** 31 - 1, maxWait: 2 ** 31 - 1 };
 const NESTED_WRITE = /^(create|connect|disconnect|update|upsert|delete|set$)/;
 const READS = /^(find(Unique|First)(OrThrow)?|findMany|count|aggregate|groupBy)$/;
 const WRITES = /^((create|update|delete)(Many(AndReturn)?)?|upsert)$/;
@@ -18,6 +18,7 @@ const GUARD_LAST = "call `guarded` on the result of your last `$extends`, and re
 /** By the result of `guarded`. */
 const originals = shared("Prisma clients", () => new WeakMap<object, object>());
 const guardedAncestors = shared("guarded Prisma clients", () => new WeakSet<object>());
+const watchedAdapters = shared("watched Prisma adapters", () => new WeakSet<object>());
 
 const isModel = (member: Native) => typeof member?.findMany === "function";
 
@@ -27,6 +28,7 @@ export const prisma: Library = {
   driver(given) {
     const client = originals.get(given) ?? given;
     if (client.$triumvirGuard) throw new TypeError(GUARD_LAST);
+    watchAdapter(client);
     return {
       withSession(work, gate) {
         let plain: Native;
@@ -43,6 +45,7 @@ export const prisma: Library = {
 
   guard(client) {
     if (originals.has(client)) return client;
+    watchAdapter(client);
     guardAncestors(client);
     const $allOperations = async ({ args, query }: Native) => (refuseStray(), query(args));
     const copy = client.$extends({ client: { $triumvirGuard: () => true }, query: { $allOperations } });
@@ -51,6 +54,21 @@ export const prisma: Library = {
     return copy;
   },
 };
+
+/** From the client's next `$connect` on, a branch knows its connection of pg, which shows the warnings. */
+function watchAdapter(client: Native): void {
+  if (!client._engineConfig) throw new TypeError(`${UNSUPPORTED} its \`_engineConfig\``);
+  const factory = client._engineConfig.adapter;
+  if (factory?.adapterName !== "@prisma/adapter-pg" || !factory.connect || watchedAdapters.has(factory)) return;
+  watchedAdapters.add(factory);
+  const connect = factory.connect.bind(factory);
+  factory.connect = async () => {
+    const adapter = await connect();
+    const start = adapter.startTransaction.bind(adapter);
+    adapter.startTransaction = (...args: unknown[]) => start(...args).then((tx: Native) => (noteOpened(tx.client), tx));
+    return adapter;
+  };
+}
 
 /** An extension often queries a client below it, which no later extension sees. So these get their methods wrapped. */
 function guardAncestors(client: Native): void {

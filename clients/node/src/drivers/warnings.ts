@@ -1,0 +1,41 @@
+// Sees the warnings of PostgreSQL. Only a warning tells that a commit's wait for the standby server was cancelled.
+
+import { shared } from "../shared";
+import type { Native } from "./driver";
+
+/** By the options of a pool of postgres.js. */
+const counters = shared("warnings of postgres.js", () => new WeakMap<object, { count: number }>());
+
+const isWarning = ({ code }: Native) => String(code).startsWith("01");
+
+/**
+ * Returns whether the server warns during `work`, or nothing if that is not known. `source` is a client of pg, without
+ * pg-native, or a pool of postgres.js, where the warning of any connection counts.
+ */
+export async function watchWarnings(source: Native, work: () => Promise<void>): Promise<boolean | undefined> {
+  if (source?.unsafe && source.options) {
+    const counter = counterOf(source.options);
+    const before = counter.count;
+    await work();
+    // Silence proves nothing, because version 3 reads `onnotice` only when it creates the pool.
+    return counter.count > before || undefined;
+  }
+  if (!source?.getTypeParser || !source.connection) return void (await work());
+  let hasWarning = false;
+  const listener = (notice: Native) => (hasWarning ||= isWarning(notice));
+  source.on("notice", listener);
+  await work().finally(() => source.off("notice", listener));
+  return hasWarning;
+}
+
+function counterOf(options: Native): { count: number } {
+  const known = counters.get(options);
+  if (known) return known;
+  const [counter, usual] = [{ count: 0 }, options.onnotice ?? console.log];
+  options.onnotice = (notice: Native) => {
+    if (isWarning(notice)) counter.count++;
+    return usual && usual(notice);
+  };
+  counters.set(options, counter);
+  return counter;
+}
