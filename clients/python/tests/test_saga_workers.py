@@ -20,6 +20,7 @@ from test_sagas import everywhere, flow, using  # noqa: F401
 
 from triumvir import AlreadyDone, Refused, Terminated, Triumvir
 from triumvir.ids import new_id
+from triumvir.sagas import deputy
 from triumvir.sagas.attempt import Attempt
 from triumvir.testing.cluster import program
 
@@ -297,6 +298,21 @@ def test_a_call_that_holds_the_interpreter_runs_once(kind):
     with report.working(1, lease=6):
         assert report.start(1).wait(LONG) == "done"
     assert len(runs) == 1
+
+
+def test_a_deputy_that_ends_is_replaced(monkeypatch):
+    started, usual = [], subprocess.Popen
+    monkeypatch.setattr(subprocess, "Popen", lambda *args, **more: started.append(usual(*args, **more)) or started[-1])
+    with deputy.running(Triumvir(), "report", 6, dict) as write:
+        started[0].terminate()
+        servers.until(lambda: write() or len(started) == 2)
+    assert all(one.returncode for one in started)
+
+
+def test_a_deputy_that_cannot_import_the_package_is_not_relied_on(monkeypatch):
+    assert deputy.is_possible()
+    monkeypatch.setattr(deputy, "__file__", "/packed/triumvir/sagas/deputy.py")
+    assert not deputy.is_possible.__wrapped__()
 
 
 def test_a_call_whose_lease_has_lapsed_before_its_start_is_not_made(kind, triumvir_cluster):

@@ -32,8 +32,8 @@ class Claims:
         self.lease = seconds(lease)
         if not LEASE_MIN <= self.lease <= LEASE_MAX:
             raise Malformed(f"`lease` must be from {LEASE_MIN} to {LEASE_MAX:.0f} seconds: {lease}")
-        if not deputy.is_possible():
-            self.lease = min(max(self.lease, plan.longest_call()), LEASE_MAX)
+        if self.lease < plan.longest_call() and not deputy.is_possible():
+            self.lease = min(plan.longest_call(), LEASE_MAX)
         self.needs_deputy = self.lease < plan.longest_call() and deputy.is_possible()
         own = {"worker": checked_name(name), "lease_millis": round(self.lease * 1000)}
         self._client, self._plan, steps = client, plan, plan.seal()

@@ -6,7 +6,9 @@ effect again. The worker keeps a note with its running calls in a file, and the 
 
 from __future__ import annotations
 
+import functools
 import json
+import logging
 import os
 import subprocess
 import sys
@@ -21,6 +23,10 @@ from ..base import Client
 from ..errors import Error
 from ..steps import run
 
+log = logging.getLogger("triumvir")
+
+# The least number of seconds between two starts of the process.
+RESTART_AFTER = 1.0
 # After this share of a lease, a note is old.
 SILENT_AFTER = 0.2
 START = "import sys; sys.path.append(sys.argv[1]); from triumvir.sagas.deputy import main; main(int(sys.argv[2]))"
@@ -28,8 +34,20 @@ START = "import sys; sys.path.append(sys.argv[1]); from triumvir.sagas.deputy im
 INTERPRETER = Path(sys.base_exec_prefix, "bin", "python{}.{}".format(*sys.version_info))
 
 
+@functools.cache
 def is_possible() -> bool:
-    return INTERPRETER.exists() and Path("/proc/self/stat").exists() and not getattr(sys, "frozen", False)
+    """Tries it, because a sandbox may forbid processes, and only the application may know how to import the package."""
+    if getattr(sys, "frozen", False) or not os.path.exists("/proc/self/stat"):
+        return False
+    try:
+        # No process has this id, so the deputy ends at once.
+        return subprocess.run(command(-1), stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0
+    except (OSError, RuntimeError):
+        return False
+
+
+def command(worker: int) -> list[str]:
+    return [str(INTERPRETER), "-I", "-S", "-c", START, str(Path(__file__).parents[2]), str(worker)]
 
 
 @contextmanager
@@ -39,29 +57,43 @@ def running(
     """Yields the function that writes the note. `calls` returns the deadline of each, by its id."""
     cluster, turn = client._cluster, threading.Lock()
     worker = {"kind": kind, "lease": lease, "credentials": cluster.connections.credentials.paths()}
+    process: subprocess.Popen[bytes]
+    started: float
+
+    def start() -> subprocess.Popen[bytes]:
+        # After Ctrl-C, the worker still finishes its calls.
+        return subprocess.Popen(command(os.getpid()), stdin=file, stdout=subprocess.DEVNULL, start_new_session=True)
 
     def write() -> None:
+        nonlocal process, started
         with turn:
-            if not file.closed:
-                note = {**worker, "replicas": cluster.replicas.all(), "calls": calls(), "at": time.monotonic()}
-                os.pwrite(file.fileno(), f"{json.dumps(note)}\n".encode(), 0)
+            if file.closed:
+                return
+            now = time.monotonic()
+            note = {**worker, "replicas": cluster.replicas.all(), "calls": calls(), "at": now}
+            os.pwrite(file.fileno(), f"{json.dumps(note)}\n".encode(), 0)
+            # A service manager sends its SIGTERM to every process, while the worker still finishes its calls.
+            if now - started > RESTART_AFTER and process.poll() is not None:
+                started = now
+                log.warning("the process that renews the leases of %s has ended with %d", kind, process.returncode)
+                with suppress(OSError):
+                    process = start()
 
-    command = [str(INTERPRETER), "-I", "-S", "-c", START, str(Path(__file__).parents[2]), str(os.getpid())]
     # A container may have no directory to write to.
     with open(os.memfd_create("triumvir"), "r+b") if hasattr(os, "memfd_create") else tempfile.TemporaryFile() as file:
-        write()
-        # After Ctrl-C, the worker still finishes its calls.
-        with subprocess.Popen(command, stdin=file, stdout=subprocess.DEVNULL, start_new_session=True) as process:
-            try:
-                yield write
-            finally:
-                process.kill()
-                with turn:
-                    file.close()
+        process, started = start(), time.monotonic()
+        try:
+            write()
+            yield write
+        finally:
+            with turn:
+                file.close()
+            process.kill()
+            process.wait()
 
 
 def main(worker: int) -> None:
-    client, pause = None, 0.0
+    client, pause = None, 0.1
     while os.getppid() == worker:
         # A note that cannot be parsed is being written.
         with suppress(Error, OSError, ValueError):
