@@ -302,6 +302,46 @@ def test_a_query_past_the_handle_is_refused(stack):
     Order(stack, separate).place()
 
 
+@having([stack for stack in stacks.REGISTERED + stacks.POOLS if not isinstance(stack, stacks.Asyncpg)])
+def test_a_write_on_a_connection_from_before_is_refused(stack):
+    async def program():
+        async with stack.stray("orders") as earlier:
+
+            async def stray(transaction):
+                async with stack.at(transaction, "orders"):
+                    if not isinstance(stack, stacks.Alchemy):
+                        reads.append(await stack.execute(earlier, "select 'a; delete b'"))
+                    await stack.execute(earlier, f"/* mine */ insert into t values ({order.second})")
+
+            reads = [await stack.execute(earlier, "select 1")]
+            with pytest.raises(NotPrepared, match="would commit outside"):
+                await stack.transact(stray)
+            assert len(reads) == (1 if isinstance(stack, stacks.Alchemy) else 2)
+            await stack.call(earlier, "commit")
+
+    order = Order(stack)
+    stack.run(program())
+    assert order.is_nowhere()
+    # A branch can use that connection.
+    order.place()
+
+
+@having([stack for stack in BARE if not isinstance(stack, stacks.Asyncpg)])
+def test_a_connection_from_before_can_be_passed_to_a_block(stack):
+    async def program():
+        async with stack.stray("orders") as earlier:
+
+            async def work(transaction):
+                async with stacks.entered(transaction.at("orders", earlier), stack.is_async):
+                    await stack.write(earlier, order.number)
+
+            await stack.transact(work)
+
+    order = Order(stack)
+    stack.run(program())
+    assert order.rows()["orders"] == {order.number}
+
+
 @having(stacks.REGISTERED[:2])
 @pytest.mark.parametrize("is_passed", [False, True])
 def test_another_thread_or_task_joins_only_if_it_is_given_the_transaction(stack, is_passed):

@@ -35,6 +35,11 @@ LEVEL = re.compile(r"isolation\s+level\s+(serializable|\w+\s+\w+)")
 ISOLATING = re.compile(
     r"set\s+(?:(?:local|session)\s+)?(?:transaction\s.*isolation\s+level|(?:transaction|tx)_isolation)\b", re.S
 )
+WRITE = re.compile(
+    r"(?:with\b.*?[()]\s*)?(?:insert|update|delete|replace|merge|truncate|call|do|load|create|alter|drop)\s"
+    r"|copy\s+[^(\s].*\bfrom\b",
+    re.S,
+)
 CACHED_LENGTH_MAX = 2000
 
 
@@ -60,6 +65,12 @@ def text_of(statement: Any, cursor: object) -> str:
         return statement.decode(errors="replace")
     # A template has the parts of its text in `strings`.
     return statement if isinstance(statement, str) else " ? ".join(getattr(statement, "strings", ()))
+
+
+def may_write(text: str, is_mysql: bool) -> bool:
+    """It cannot tell what a function does."""
+    plain = (MYSQL_QUOTED if is_mysql else POSTGRES_QUOTED).sub(unquoted, text).lower()
+    return any(WRITE.match(part.lstrip()) for part in plain.split(";"))
 
 
 def classify(text: str, is_mysql: bool) -> Statement:

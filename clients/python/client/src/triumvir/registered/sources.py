@@ -14,6 +14,7 @@ from ..errors import Conflict
 from ..steps import Pause, Steps, result_of
 from .bare import Bare, driver_for
 from .driver import Driver
+from .taken import unwatch, watched
 
 if TYPE_CHECKING:
     from .held import Held
@@ -69,7 +70,7 @@ class Guarded:
 
 def checked(method: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
     check_stray("a guarded pool", set())
-    return method(*args, **kwargs)
+    return cast(T, watched(method(*args, **kwargs)))
 
 
 def is_alchemy(source: Any) -> bool:
@@ -100,6 +101,7 @@ def connect(held: Held) -> Steps[Driver]:
     if reserve.has_run_dry:
         yield from fill_reserve(held)
     driver = reserve.spare.pop(name, None) or (yield from wait_for(held, name, held.source))
+    unwatch(getattr(driver, "connection", None))
     if is_alchemy(held.source):
         cast(Any, driver).serve(held)
     kind = getattr(driver, "kind", None)
