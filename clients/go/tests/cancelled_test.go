@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net"
@@ -111,12 +112,27 @@ func TestWaitsThatAreCancelledAtOnce(t *testing.T) {
 	p := startPrimary(t)
 	t.Run("local steps", p.localSteps)
 	t.Run("Once", p.once)
+	t.Run("a driver that hides warnings", p.blind)
 }
 
-// eachWarned has each way to a driver that shows a cancelled wait. lib/pq does not.
+func (p *primary) blind(t *testing.T) {
+	onlyWithPostgres(t)
+	connector := must(p.Driver().(driver.DriverContext).OpenConnector(p.owner))
+	db := triumvir.Wrap(sql.OpenDB(&disturbed{Connector: connector, answer: func() error { return nil }}))
+	t.Cleanup(func() { db.Close() })
+	stop := p.cancelWaits(t)
+	own := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": db}}))
+	ctx, order := workingWith(t, own, local(returning(nil, nil)))
+	saga := must(order.Start(ctx, "1", nil))
+	staysUnconfirmed(t, saga, "Use pgx or lib/pq")
+	stop()
+	reaches(t, saga, "done")
+}
+
+// eachWarned has each way to a driver that shows a cancelled wait.
 func eachWarned(t *testing.T, test func(*testing.T, libraries.Library)) {
 	for _, library := range libraries.All {
-		if name := library.Name; name == "sql" || name == "pgx" || name == "gorm" {
+		if name := library.Name; name == "sql" || name == "pgx" || name == "gorm" || name == "pq" {
 			t.Run(library.Name, func(t *testing.T) { test(t, library) })
 		}
 	}
@@ -178,9 +194,7 @@ func (p *primary) once(t *testing.T) {
 		fails(t, deliver(), triumvir.ErrAlreadyDone, "packer")
 	}
 	for _, s := range stacks {
-		if s.name != "pq" {
-			t.Run("At with "+s.name, func(t *testing.T) { confirms(t, inBlock(t, s, p.narrow)) })
-		}
+		t.Run("At with "+s.name, func(t *testing.T) { confirms(t, inBlock(t, s, p.narrow)) })
 	}
 	eachWarned(t, func(t *testing.T, library libraries.Library) {
 		_, config := ordersWith(t, library, p.narrow)

@@ -92,11 +92,7 @@ func TestAMarkerThatIsFoundCountsOnlyAfterAWrite(t *testing.T) {
 func TestAConfirmationWhoseWaitIsCancelled(t *testing.T) {
 	onlyWithPostgres(t)
 	eachDriver(t, func(t *testing.T, s *shop) {
-		sign := "raise warning 'cancelled'"
-		if s.library.Name == "pq" {
-			sign = "perform pg_sleep(1.01)" // The package gets no warnings from it.
-		}
-		atCommit(t, "if new.at_millis = 0 then "+sign+"; end if")
+		atCommit(t, "if new.at_millis = 0 then raise warning 'cancelled'; end if")
 		_, config := ordersWith(t, s.library, dsn("orders")+" client_min_messages=error")
 		ctx, order := workingWith(t, losingOneReport(t, config), local(returning(nil, nil)))
 		saga := must(order.Start(ctx, "1", nil))
@@ -162,20 +158,6 @@ func startDisturbed(t *testing.T, answer func() error, r row, then func(*Attempt
 		return nil, cmp.Or(errorOf(db.ExecContext(ctx, r.insert())), then(a))
 	}))
 	return must(order.Start(ctx, "1", nil))
-}
-
-// The connector hides pgx, and so its warnings.
-func TestASlowCommitOfAMarkerCountsOnlyAfterAWrite(t *testing.T) {
-	onlyWithPostgres(t)
-	for end, result := range map[string]error{"done": nil, "undone": triumvir.Refuse("no")} {
-		t.Run(end, func(t *testing.T) {
-			changeMarkers(t, forbidConfirming)
-			saga := startDisturbed(t, slowly, newRow(), func(*Attempt) error { return result })
-			staysUnconfirmed(t, saga, "no_confirming")
-			execute("orders", allowConfirming)
-			reaches(t, saga, end)
-		})
-	}
 }
 
 func TestHooksRunIfTheMarkerShowsTheirCommit(t *testing.T) {

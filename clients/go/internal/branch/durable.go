@@ -33,7 +33,7 @@ func (t table) confirm(ctx context.Context, kind string) error {
 	insert := fmt.Sprintf(insertMarker+"SELECT '%s', '%s', 0, '-', '-', false, '-'", t.name, id, kind)
 	remove := fmt.Sprintf("DELETE FROM %s WHERE id = '%s'", t.name, id)
 	if t.isPostgres {
-		return commitUnwarned(ctx, t.conn, blindConfirmation, insert+" WHERE "+postgresDurable+"; "+remove+"; "+commit)
+		return commitUnwarned(ctx, t.conn, insert+" WHERE "+postgresDurable+"; "+remove+"; "+commit)
 	}
 	if _, err := t.semiSync.ask(ctx, t.conn); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (t table) confirm(ctx context.Context, kind string) error {
 // confirm gives up the branch that has seen the row of its message. It leaves an empty transaction for rollBack.
 func (p postgres) confirm(ctx context.Context) error {
 	// The user need not have the right to delete. A commit also waits after a write that was rolled back.
-	return commitUnwarned(ctx, p.session(), blindConfirmation, "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE; "+
+	return commitUnwarned(ctx, p.session(), "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE; "+
 		postgresTimeout+", "+postgresDurable+"; SAVEPOINT triumvir_write; "+
 		"INSERT INTO triumvir_received (consumer, id) VALUES ('', '"+randomID()+"'); ROLLBACK TO triumvir_write; COMMIT AND CHAIN")
 }
@@ -52,7 +52,7 @@ func (p postgres) confirm(ctx context.Context) error {
 // confirm gives up the branch that has seen the row of its message.
 func (m *mysql) confirm(ctx context.Context) error {
 	semiSync := &m.Database.semiSync
-	if status, err := semiSync.ask(ctx, m.conn); err != nil || status.isOff() {
+	if status, err := semiSync.ask(ctx, m.conn); err != nil || !status.isOn {
 		return err
 	}
 	if err := m.restart(ctx, m.Isolation); err != nil {

@@ -46,7 +46,7 @@ func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before str
 		})
 	} else {
 		insert := fmt.Sprintf(postgresInsert, table, text(m.ID), text(m.Kind), until, text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
-		err = commitUnwarned(ctx, conn, blindCommit, before+"; "+insert+"; COMMIT")
+		err = commitUnwarned(ctx, conn, before+"; "+insert+"; COMMIT")
 	}
 	if sqlState(err) == "22P02" && strings.Contains(err.Error(), tooOld) {
 		return errTooOld

@@ -3,40 +3,53 @@ package branch
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 )
 
 // When KILL QUERY ends the wait for a semi-synchronous replica, MariaDB answers OK, also to the other commits of that
-// group. Only a counter of the whole server shows it. MySQL goes on waiting, and does not read the comment.
-const semiSyncQuery = "SELECT COALESCE(/*M! (SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
-	"FROM information_schema.session_status " +
-	"WHERE variable_name IN ('Rpl_semi_sync_master_no_tx', 'Rpl_semi_sync_master_status')), */ 'mysql')"
+// group. So does MySQL when it shuts down. Only the status of the whole server shows it.
+const semiSyncQuery = "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
+	"FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status " +
+	"WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'"
 
 // For so long, a server that has said OFF is not asked again.
 const offFor = time.Second
 
 type semiSyncStatus struct {
-	text string // "mysql", or else the server, its commits without an acknowledgement, and ON or OFF
-	at   time.Time
+	isOn         bool
+	missed       string // the server, and its commits without an acknowledgement
+	acknowledged int64
+	at           time.Time
 }
 
-func (s *semiSyncStatus) isMySQL() bool { return s.text == "mysql" }
-func (s *semiSyncStatus) isOn() bool    { return strings.HasSuffix(s.text, ",ON") }
-func (s *semiSyncStatus) isOff() bool   { return !s.isMySQL() && !s.isOn() }
+// follows reports whether each commit since before has waited, if the server waits at all.
+func (s *semiSyncStatus) follows(before *semiSyncStatus) bool {
+	if before == nil || !before.isOn {
+		return !s.isOn
+	}
+	// FLUSH STATUS sets both counters to zero.
+	return s.isOn && s.missed == before.missed && s.acknowledged >= max(before.acknowledged, 1)
+}
 
 // semiSync has what the server of one database has last said.
 type semiSync struct {
 	last atomic.Pointer[semiSyncStatus]
 }
 
-func (s *semiSync) ask(ctx context.Context, conn Session) (status *semiSyncStatus, err error) {
-	status = &semiSyncStatus{at: time.Now()}
-	if status.text, err = conn.Ask(ctx, semiSyncQuery); err == nil {
-		s.last.Store(status)
+func (s *semiSync) ask(ctx context.Context, conn Session) (*semiSyncStatus, error) {
+	at := time.Now()
+	text, err := conn.Ask(ctx, semiSyncQuery)
+	if err != nil {
+		return nil, err
 	}
-	return status, err
+	missed, count, isOn := strings.Cut(text, ",ON,")
+	acknowledged, _ := strconv.ParseInt(count, 10, 64)
+	status := &semiSyncStatus{isOn, missed, acknowledged, at}
+	s.last.Store(status)
+	return status, nil
 }
 
 // commit runs statements that end with a commit, and fails unless that is clean.
@@ -45,11 +58,11 @@ func (s *semiSync) commit(ctx context.Context, conn Session, statements ...strin
 	if err := execAll(ctx, conn, statements...); err != nil {
 		return err
 	}
-	if before != nil && (before.isMySQL() || before.isOff() && time.Since(before.at) < offFor) {
+	if before != nil && !before.isOn && time.Since(before.at) < offFor {
 		return uninterrupted(ctx)
 	}
 	after, err := s.ask(ctx, conn)
-	if err == nil && after.isOn() && (before == nil || before.text != after.text) {
+	if err == nil && !after.follows(before) {
 		return fmt.Errorf("%w: a wait for a semi-synchronous replica may have been cancelled", ErrUnconfirmed)
 	}
 	return err

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net"
 	"reflect"
-	"time"
-
-	"triumvir.dev/triumvir/internal/sqlwatch"
 )
 
 // In PostgreSQL, only a warning shows that the wait for the standby server was cancelled.
@@ -20,16 +18,20 @@ const (
 	postgresDurable = "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR " +
 		"set_config('synchronous_commit', 'on', true) = 'on') AND set_config('client_min_messages', 'warning', true) = 'warning'"
 
-	// With a driver that hides warnings, a commit or a confirmation that takes longer counts as cancelled.
-	blindCommit, blindConfirmation = 100 * time.Millisecond, time.Second
+	hasStandby = "SELECT (current_setting('synchronous_standby_names') <> '')::text"
 )
 
+var errBlind = errors.New("triumvir: this server has a synchronous standby, and the driver does not show when the wait " +
+	"for it is cancelled. Use pgx or lib/pq for local steps and Once")
+
 // commitUnwarned sends a text that ends with a commit, and fails unless that is clean.
-func commitUnwarned(ctx context.Context, conn Session, blindLimit time.Duration, text string) error {
-	if below, ok := conn.(interface{ Raw(func(any) error) error }); ok {
-		var wire *pgxWire
+func commitUnwarned(ctx context.Context, conn Session, text string) error {
+	var wire *pgxWire
+	var notices *pqNotices
+	if below, ok := conn.(rawSession); ok {
 		err := below.Raw(func(raw any) error {
-			if wire = wireOf(raw); wire == nil {
+			raw = innermost(raw)
+			if wire, notices = wireOf(raw), noticesOf(raw); wire == nil {
 				return nil
 			}
 			return wire.commit(ctx, func() error { wire.queue(text); return nil })
@@ -38,15 +40,16 @@ func commitUnwarned(ctx context.Context, conn Session, blindLimit time.Duration,
 			return err
 		}
 	}
-	began := time.Now()
-	if err := execAll(ctx, conn, text); err != nil {
-		return err
+	if notices != nil {
+		return notices.during(func() error { return cmp.Or(execAll(ctx, conn, text), uninterrupted(ctx)) })
 	}
-	if took := time.Since(began); took > blindLimit {
-		return fmt.Errorf("%w: it has taken %v", ErrUnconfirmed, took.Round(time.Millisecond))
+	if waits, err := conn.Ask(ctx, hasStandby); err != nil || waits == "true" {
+		return cmp.Or(err, errBlind)
 	}
-	return uninterrupted(ctx)
+	return execAll(ctx, conn, text)
 }
+
+type rawSession interface{ Raw(func(any) error) error }
 
 // pgxWire has the public methods with which pgx 5 sends and receives single messages. Its handler for warnings can
 // only be set before it connects, and this module imports no driver.
@@ -71,9 +74,6 @@ func (e serverError) SQLState() string { return e.state }
 
 // wireOf takes a connection of pgx's stdlib, or one that gives its pgx.Conn in the same way. For others it returns nil.
 func wireOf(raw any) *pgxWire {
-	if watched, ok := raw.(*sqlwatch.Conn); ok {
-		return wireOf(watched.Conn)
-	}
 	get := reflect.ValueOf(raw).MethodByName("Conn")
 	if !get.IsValid() || get.Type().String() != "func() *pgx.Conn" || get.Type().Out(0).Elem().PkgPath() != "github.com/jackc/pgx/v5" {
 		return nil
