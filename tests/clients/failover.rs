@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use tempfile::TempDir;
+use triumvir_testkit::is_mysql;
 use triumvir_tests::{path, python};
 
 use self::scenario::Journal::{InDatabase, InDirectory};
@@ -64,13 +65,23 @@ async fn mariadb() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut programs = programs(&directory).await?;
     programs.retain(|(kind, _)| *kind != "pgx");
-    for case @ (point, waits, journal) in [
+    let in_mysql = [
+        ("AFTER_SYNC", Waits::ShutDown, InDatabase),
+        ("AFTER_COMMIT", Waits::TimedOut, InDatabase),
+    ];
+    let in_mariadb = [
+        ("AFTER_SYNC", Waits::Hidden, InDatabase),
         ("AFTER_COMMIT", Waits::Cancelled, InDatabase),
         ("AFTER_COMMIT", Waits::TimedOut, InDatabase),
         ("AFTER_SYNC", Waits::Cancelled, InDatabase),
         ("AFTER_SYNC", Waits::Killed, InDatabase),
         ("AFTER_COMMIT", Waits::Cancelled, InDirectory),
-    ] {
+    ];
+    for case @ &(point, waits, journal) in if is_mysql() {
+        &in_mysql[..]
+    } else {
+        &in_mariadb
+    } {
         let ran = scenario::run(Pair::mariadb(point).await?, journal, waits, &programs).await;
         ran.with_context(|| format!("{case:?}"))?;
     }

@@ -65,7 +65,7 @@ pub(super) async fn run(
     scenario.ask_all(cut)?;
     scenario.start_sagas(cut).await?;
     scenario.suffer(waits).await?;
-    scenario.pair.fail_over().await?;
+    scenario.pair.fail_over(waits).await?;
     rows.abort();
 
     for (kind, _) in programs {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error};
 use tokio::sync::{Mutex, watch};
-use triumvir_testkit::{Mariadb, Relay};
+use triumvir_testkit::{Mariadb, Relay, is_mysql};
 use triumvir_tests::{DEADLINE, Shop, wait};
 
 use crate::brokers::outbox::rig::{Server, Session};
@@ -20,6 +20,10 @@ pub(super) enum Waits {
     Cancelled,
     /// An administrator ends their sessions.
     Killed,
+    /// An administrator cancels them, and resets the counters of MariaDB that would show it.
+    Hidden,
+    /// The primary has lost its replica, and is shut down in order. MySQL then lets the commits succeed.
+    ShutDown,
 }
 
 pub(super) struct Pair {
@@ -61,23 +65,38 @@ impl Pair {
             "--sync-binlog=1",
             "--binlog-format=ROW",
             "--max-connections=400",
+            "--loose-gtid-mode=ON",
+            "--loose-enforce-gtid-consistency",
+            "--loose-replica-parallel-workers=0",
         ];
         let start = async |id| Mariadb::start(&[&all[..], &[id]].concat()).await;
         let (primary, standby) = tokio::try_join!(start("--server-id=1"), start("--server-id=2"))?;
         let link = Relay::start(primary.address(), Duration::ZERO)?;
+        let port = link.address().port();
         let waits = format!(
-            "reset master; set global rpl_semi_sync_master_timeout = 86400000, rpl_semi_sync_master_wait_point = {point}, \
-             rpl_semi_sync_master_enabled = 1"
+            "set global rpl_semi_sync_master_timeout = 86400000, global rpl_semi_sync_master_wait_point = {point}, \
+             global rpl_semi_sync_master_enabled = 1"
         );
+        let source =
+            format!("master_host = '127.0.0.1', master_port = {port}, master_user = 'root'");
+        let [waits, source] = match is_mysql() {
+            true => [
+                format!("install plugin rpl_semi_sync_source soname 'semisync_source.so'; reset binary logs and gtids; {waits}"),
+                format!(
+                    "install plugin rpl_semi_sync_replica soname 'semisync_replica.so'; reset binary logs and gtids; \
+                     set global rpl_semi_sync_replica_enabled = 1; change replication source to {source}, source_auto_position = 1"
+                ),
+            ]
+            .map(|text| text.replace("master", "source")),
+            false => [
+                format!("reset master; {waits}"),
+                format!("reset master; set global rpl_semi_sync_slave_enabled = 1; change master to {source}, master_use_gtid = slave_pos"),
+            ],
+        };
         primary.sql(&waits).await?;
-        let source = format!(
-            "reset master; set global rpl_semi_sync_slave_enabled = 1; change master to master_host = '127.0.0.1', \
-             master_port = {}, master_user = 'root', master_use_gtid = slave_pos; start slave",
-            link.address().port()
-        );
-        standby.sql(&source).await?;
+        standby.sql(&format!("{source}; start replica")).await?;
         let databases = "create user app; create database orders; create database stock; \
-            grant all on orders.* to app; grant all on stock.* to app";
+            grant all on orders.* to app; grant all on stock.* to app; grant reload /*!80000 , xa_recover_admin */ on *.* to app";
         primary.sql(databases).await?;
         Self::of([primary, standby].map(Server::Mysql), link).await
     }
@@ -138,8 +157,8 @@ impl Pair {
     /// Ends the present waits for the standby. Returns how many there were.
     pub(super) async fn end_waits(&self, waits: Waits) -> anyhow::Result<usize> {
         let [function, kill] = match waits {
-            Waits::TimedOut => ["abs", "do"],
-            Waits::Cancelled => ["pg_cancel_backend", "kill query"],
+            Waits::TimedOut | Waits::ShutDown => ["abs", "do"],
+            Waits::Cancelled | Waits::Hidden => ["pg_cancel_backend", "kill query"],
             Waits::Killed => ["pg_terminate_backend", "kill"],
         };
         let mut session = self.administrator.lock().await;
@@ -151,24 +170,36 @@ impl Pair {
         }
         let all = "select id from information_schema.processlist where state like '%semi-sync%'";
         let all = session.run(all).await?.concat();
+        let also = if matches!(waits, Waits::Hidden) {
+            "; flush local status"
+        } else {
+            ""
+        };
         for id in &all {
             // The session may have ended meanwhile.
-            let _ = session.run(&format!("{kill} {id}")).await;
+            let _ = session.run(&format!("{kill} {id}{also}")).await;
         }
         Ok(all.len())
     }
 
-    /// Kills the primary, and promotes the standby when it has applied what it has received.
-    pub(super) async fn fail_over(&mut self) -> anyhow::Result<()> {
+    /// Ends the primary, and promotes the standby when it has applied what it has received.
+    pub(super) async fn fail_over(&mut self, waits: Waits) -> anyhow::Result<()> {
         match &mut self.primary {
             Server::Postgres(server) => server.kill().await?,
+            Server::Mysql(server) if matches!(waits, Waits::ShutDown) => {
+                let sender = "select id from information_schema.processlist where command like 'Binlog Dump%'";
+                server
+                    .sql(&format!("kill {}", server.sql(sender).await?))
+                    .await?;
+                server.stop().await?;
+            }
             Server::Mysql(server) => server.kill().await?,
         }
         self.primary = self.standby.take().context("no standby")?.0;
         match &self.primary {
             Server::Postgres(server) => server.promote().await?,
             Server::Mysql(server) => {
-                server.sql("stop slave io_thread").await?;
+                server.sql("stop replica io_thread").await?;
                 wait("the relay log to be applied", async || {
                     let threads = server.sql("show processlist").await?;
                     Ok(threads
@@ -177,7 +208,7 @@ impl Pair {
                         .ok_or(threads))
                 })
                 .await?;
-                server.sql("stop slave; reset slave all").await?;
+                server.sql("stop replica; reset replica all").await?;
             }
         }
         Ok(self.target.send(address(&self.primary))?)

@@ -1,17 +1,26 @@
-// In MariaDB, KILL QUERY ends the wait for the standby server, and the commit succeeds. Only a counter shows that.
+// A commit succeeds if KILL QUERY in MariaDB, or a shutdown of MySQL, ends its wait for the standby server. Only the
+// server's status shows that.
 
 import type { Branch } from "./branch";
 
 // A server without semi-synchronous replication is asked again after so many milliseconds.
 const OFF_FOR = 1000;
-// MySQL, where nobody can cancel the wait, skips the comment. Drivers return no second column of SHOW STATUS.
+// Drivers return no second column of SHOW STATUS.
 const STATUS =
-  "SELECT CONCAT_WS(',', @@server_id /*M! , @@hostname, (SELECT GROUP_CONCAT(variable_value ORDER BY variable_name) " +
-  "FROM information_schema.global_status " +
-  "WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_NO_TX', 'RPL_SEMI_SYNC_MASTER_STATUS')) */)";
+  "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
+  "FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status " +
+  "WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'";
 
-/** By pool: the last answer of its server, and until when that counts as one without a standby. */
-const seen = new WeakMap<object, { status: string; offUntil: number }>();
+interface Status {
+  /** The server, and its commits without an acknowledgement. */
+  missed: string;
+  acknowledged: number;
+  /** Until when the server counts as one without a standby. It is 0 if commits wait. */
+  offUntil: number;
+}
+
+/** By pool: the last answer of its server. */
+const seen = new WeakMap<object, Status>();
 
 /** Returns whether the server has counted no commit without an acknowledgement since some time before `commit`. */
 export async function isAcknowledged(branch: Branch, commit: () => Promise<void>): Promise<boolean> {
@@ -19,13 +28,15 @@ export async function isAcknowledged(branch: Branch, commit: () => Promise<void>
   await commit();
   if (performance.now() < before.offUntil) return true;
   const after = await look(branch).catch(() => undefined);
-  return after !== undefined && (after.offUntil > 0 || after.status === before.status);
+  if (!after || before.offUntil) return Boolean(after?.offUntil);
+  // FLUSH STATUS sets both counters to zero.
+  return after.missed === before.missed && after.acknowledged >= Math.max(before.acknowledged, 1);
 }
 
-/** Notes the counter as it is now. */
-export async function look(branch: Branch): Promise<{ status: string; offUntil: number }> {
-  const status = (await branch.ask(STATUS)) ?? "";
-  const answer = { status, offUntil: status.endsWith(",ON") ? 0 : performance.now() + OFF_FOR };
+/** Notes the counters as they are now. */
+export async function look(branch: Branch): Promise<Status> {
+  const [missed, count] = ((await branch.ask(STATUS)) ?? "").split(",ON,");
+  const answer = { missed, acknowledged: Number(count ?? 0), offUntil: count ? 0 : performance.now() + OFF_FOR };
   seen.set(branch.source.origin, answer);
   return answer;
 }

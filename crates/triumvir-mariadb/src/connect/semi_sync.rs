@@ -1,7 +1,7 @@
 //! Whether a semi-synchronous replica has what a connection has committed.
 //!
-//! When `KILL` ends the wait for the replica, MariaDB answers OK, also to the other commits of that group. Only a counter
-//! of the whole server shows it. MySQL goes on waiting.
+//! When `KILL` ends the wait for the replica, MariaDB answers OK, also to the other commits of that group. So does
+//! MySQL when it shuts down. Only the status of the whole server shows it.
 
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,6 @@ use crate::connect::connection::{Connection, DatabaseError};
 
 /// For so long, a server that did not wait for replicas is not asked again.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The versions of MySQL are lower.
-const MARIADB_MIN: u16 = 10;
 /// How often a confirming write is tried. The first one of a connection only learns the counter.
 const WRITES_MAX: usize = 3;
 
@@ -20,31 +18,54 @@ pub(crate) enum SemiSync {
     Unknown,
     /// At this time, commits did not wait for a replica.
     Off(Instant),
-    /// So many commits had returned without an acknowledgement.
-    On(u64),
+    /// So many commits had returned with and without an acknowledgement.
+    On {
+        acknowledged: u64,
+        missed: u64,
+    },
 }
 
 impl Connection {
-    /// Whether this is MariaDB, and its commits wait for a replica.
+    /// Whether the server's commits wait for a replica.
     pub(crate) async fn is_semi_sync(&mut self) -> Result<bool, DatabaseError> {
-        let is_off = matches!(self.semi_sync, SemiSync::Off(at) if at.elapsed() < LOOK_EVERY);
-        if is_off || self.version().0 < MARIADB_MIN {
+        if matches!(self.semi_sync, SemiSync::Off(at) if at.elapsed() < LOOK_EVERY) {
             return Ok(false);
         }
-        let query = "SHOW STATUS LIKE 'Rpl_semi_sync_master_%'";
+        let query = "SHOW STATUS LIKE 'Rpl_semi_sync_%'";
         let status = self.rows::<(String, String)>(query).await?;
         let value = |end| status.iter().find(|(name, _)| name.ends_with(end));
-        let is_on = value("_status").is_some_and(|(_, value)| value == "ON");
-        let missed = value("_no_tx").and_then(|(_, value)| value.parse().ok());
-        let on = missed.filter(|_| is_on).map(SemiSync::On);
-        self.semi_sync = on.unwrap_or(SemiSync::Off(Instant::now()));
-        Ok(on.is_some())
+        let count = |end| {
+            value(end)
+                .and_then(|(_, value)| value.parse().ok())
+                .unwrap_or_default()
+        };
+        let state = value("master_status").or_else(|| value("source_status"));
+        let is_on = state.is_some_and(|(_, value)| value == "ON");
+        self.semi_sync = match is_on {
+            true => SemiSync::On {
+                acknowledged: count("_yes_tx"),
+                missed: count("_no_tx"),
+            },
+            false => SemiSync::Off(Instant::now()),
+        };
+        Ok(is_on)
     }
 
     /// Whether the last commit of this connection has certainly waited, if the server waits at all.
     pub(crate) async fn is_acknowledged(&mut self) -> Result<bool, DatabaseError> {
         let before = self.semi_sync;
-        Ok(!self.is_semi_sync().await? || self.semi_sync == before)
+        let is_on = self.is_semi_sync().await?;
+        let SemiSync::On {
+            acknowledged: least,
+            missed: known,
+        } = before
+        else {
+            return Ok(!is_on);
+        };
+        // FLUSH STATUS sets both counters to zero.
+        Ok(
+            matches!(self.semi_sync, SemiSync::On { acknowledged, missed } if missed == known && acknowledged >= least.max(1)),
+        )
     }
 
     /// Commits `statements`, which must change a row. The replica then has all that was visible before.

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import math
 import time
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from ..steps import Steps
 from . import notices
-from .identity import is_mariadb
 
 # It is true. Whatever the session has set, PostgreSQL's commit then waits, and warns if that is cancelled.
 WAITS = (
@@ -22,11 +21,11 @@ EXISTS = {
     "mariadb": "SHOW STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status') "
     "AND value = 'ON'",
 }
-# The server, its commits without an acknowledgement, and ON or OFF.
+# The server, its commits without an acknowledgement, ON or OFF, and those with one.
 STATUS = (
     "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) "
-    "FROM information_schema.session_status "
-    "WHERE variable_name IN ('Rpl_semi_sync_master_no_tx', 'Rpl_semi_sync_master_status')"
+    "FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status "
+    "WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'"
 )
 # For so long, a server without a standby is not asked again.
 OFF_SECONDS = 1.0
@@ -42,19 +41,33 @@ class Session(Protocol):
     def driver_connection(self) -> Any: ...
 
 
+class Status(NamedTuple):
+    missed: str
+    """The server, and its commits without an acknowledgement."""
+    acknowledged: int
+
+
+def follows(before: Status | None, after: Status | None) -> bool:
+    """Whether each commit between the two has waited, if the server waits at all."""
+    if before is None or after is None:
+        return before is after
+    # FLUSH STATUS sets both counters to zero.
+    return after.missed == before.missed and after.acknowledged >= max(before.acknowledged, 1)
+
+
 class Standby:
     """That of one database. Each method runs the steps of a commit, and returns whether it was clean."""
 
     def __init__(self) -> None:
-        self._status: str | None = None
+        self._status: Status | None = None
         self._off_until = -math.inf
 
     def commit(self, session: Session, steps: Steps[Any]) -> Steps[bool]:
         if session.kind == "postgres":
             return (yield from without_warning(session, steps, BLIND_SECONDS))
-        before = self._status
+        before, off_until = self._status, self._off_until
         yield from steps
-        return time.monotonic() < self._off_until or (yield from self._ask(session)) in (None, before)
+        return time.monotonic() < off_until or follows(before, (yield from self._ask(session)))
 
     def confirm(self, session: Session, steps: Steps[Any]) -> Steps[bool]:
         """A server replicates in order. So after this write, all that the session has seen is durable."""
@@ -62,13 +75,12 @@ class Standby:
             return (yield from without_warning(session, steps, BLIND_CONFIRMATION_SECONDS))
         before = yield from self._ask(session)
         yield from steps
-        return (yield from self._ask(session)) in (None, before)
+        return follows(before, (yield from self._ask(session)))
 
-    def _ask(self, session: Session) -> Steps[str | None]:
-        """`None` if no wait can be cancelled."""
-        can_cancel = yield from is_mariadb(session.driver_connection(), session.ask)
-        found = (yield from session.ask(STATUS)) if can_cancel else None
-        self._status = status = found if found and found.split(",")[-1] == "ON" else None
+    def _ask(self, session: Session) -> Steps[Status | None]:
+        """`None` if commits wait for no replica."""
+        missed, _, count = ((yield from session.ask(STATUS)) or "").partition(",ON,")
+        self._status = status = Status(missed, int(count)) if count else None
         self._off_until = -math.inf if status else time.monotonic() + OFF_SECONDS
         return status
 

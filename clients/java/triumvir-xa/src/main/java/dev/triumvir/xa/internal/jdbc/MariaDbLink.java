@@ -204,7 +204,7 @@ final class MariaDbLink extends SqlLink {
 
     @Override
     public Receipt receipt(boolean isOnePhase) throws SQLException {
-        Receipt receipt = isMariaDb ? semiSync.receipt(handle) : Receipt.NONE;
+        Receipt receipt = semiSync.receipt(handle);
         return limit -> receipt.isDurable(limit) && !hasReconnected();
     }
 

@@ -20,7 +20,7 @@ final class SemiSync {
             + " or variable_name = 'server_id'";
     private static final String STATUS = "show global status where variable_name like 'Rpl_semi_sync%'"
             + " or variable_name = 'Threads_running'";
-    private static final String COUNTERS = "show status like 'Rpl_semi_sync_master_%'";
+    private static final String COUNTERS = "show status like 'Rpl_semi_sync_%'";
     private static final long POLL_MILLIS = 100;
 
     /** The variables and counters at one moment, without the prefix in which the two servers differ. */
@@ -63,6 +63,11 @@ final class SemiSync {
             return number("no_tx") == earlier.number("no_tx") && number("yes_tx") >= earlier.number("yes_tx");
         }
 
+        /** Whether each commit since then has waited, if the server waits at all. FLUSH STATUS resets the counters. */
+        boolean follows(Reading earlier) {
+            return is("status", "ON") ? hasNoGapSince(earlier) && number("yes_tx") > 0 : !earlier.is("status", "ON");
+        }
+
         /** More commits were acknowledged than were under way then. So one is later than all that was visible. */
         boolean hasOvertaken(Reading earlier) {
             return number("server_id") == earlier.number("server_id")
@@ -76,7 +81,7 @@ final class SemiSync {
     private volatile boolean waitsAfterCommit;
     private final Absence absence = new Absence();
 
-    /** In MySQL, nobody can cancel a wait for the replica. Each of the two drivers works with both servers. */
+    /** Each of the two drivers works with both servers. */
     static boolean isMariaDb(Connection connection) throws SQLException {
         DatabaseMetaData server = connection.getMetaData();
         return (server.getDatabaseProductName() + server.getDatabaseProductVersion()).contains("MariaDB");
@@ -107,26 +112,34 @@ final class SemiSync {
         return now;
     }
 
-    /** For MariaDB, after a {@link #look}. Recovery keeps the earlier counters up to date. */
-    Receipt receipt(Connection connection) {
+    /** Call it after a {@link #look}. Recovery keeps the earlier counters up to date. */
+    Receipt receipt(Connection connection) throws SQLException {
         return receiptSince(sinceGap, connection);
     }
 
-    /** For MariaDB, where nobody else reads the counters. */
+    /** For a server whose counters nobody else reads. */
     Receipt freshReceipt(Connection connection) throws SQLException {
         return receiptSince(absence.isFresh() ? sinceGap : read(connection), connection);
     }
 
-    private Receipt receiptSince(Reading before, Connection connection) {
+    private Receipt receiptSince(Reading before, Connection connection) throws SQLException {
+        // Counters at zero may have been reset again. They are right if the transaction has only read.
+        var lastWrite = before.is("status", "ON") && before.number("yes_tx") == 0 ? lastWrite(connection) : null;
         return limit -> {
-            if (absence.isFresh()) {
+            if (!before.is("status", "ON") && absence.isFresh()) {
                 return true;
             }
             Reading now = Reading.ofCounters(connection);
-            boolean isOff = !now.is("status", "ON");
-            absence.note(isOff);
-            return isOff || now.hasNoGapSince(before) || catchesUp(connection, limit);
+            absence.note(!now.is("status", "ON"));
+            return now.follows(before)
+                    || (lastWrite != null && now.is("status", "ON") && lastWrite.equals(lastWrite(connection)))
+                    || catchesUp(connection, limit);
         };
+    }
+
+    /** It is empty in MySQL, where no wait ends without an acknowledgement while the status stays ON. */
+    private static Map<String, String> lastWrite(Connection connection) throws SQLException {
+        return ServerSettings.read(connection, "show session variables like 'last_gtid'");
     }
 
     /** Commits each statement on a connection in autocommit mode, and returns whether the replica has them. */
@@ -137,8 +150,7 @@ final class SemiSync {
                 statement.execute(write);
             }
         }
-        Reading now = Reading.ofCounters(connection);
-        return !now.is("status", "ON") || now.hasNoGapSince(before);
+        return Reading.ofCounters(connection).follows(before);
     }
 
     /** A server that replicates asynchronously, also after its own timeout, promises nothing to wait for. */
@@ -165,6 +177,7 @@ final class SemiSync {
         Reading gap = sinceGap;
         return now.number("wait_sessions") == 0
                 && now.number("clients") > 0
+                && now.number("yes_tx") > 0
                 && (now.number("no_tx") == 0 || (now.continues(gap) && now.hasOvertaken(gap)));
     }
 }

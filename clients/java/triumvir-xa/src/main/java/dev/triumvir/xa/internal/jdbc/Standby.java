@@ -11,9 +11,10 @@ public final class Standby {
 
     /** For the next write on a connection without XA, which may commit by itself. */
     public Receipt receipt(Connection connection) throws SQLException {
-        if (connection.getMetaData().getDatabaseProductName().equals("PostgreSQL")) {
-            return limit -> postgres.absence.isFresh() || postgres.catchesUp(connection, limit);
-        }
-        return SemiSync.isMariaDb(connection) ? semiSync.freshReceipt(connection) : Receipt.NONE;
+        return switch (connection.getMetaData().getDatabaseProductName()) {
+            case "PostgreSQL" -> limit -> postgres.absence.isFresh() || postgres.catchesUp(connection, limit);
+            case "MariaDB", "MySQL" -> semiSync.freshReceipt(connection);
+            default -> Receipt.NONE;
+        };
     }
 }
