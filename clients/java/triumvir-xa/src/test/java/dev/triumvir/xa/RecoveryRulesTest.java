@@ -83,6 +83,7 @@ class RecoveryRulesTest extends Scenario {
         faults.awaitScans(3);
 
         assertThat(orders().prepared()).hasSize(1);
+        Await.until("an error about it", () -> survivor.status().toString().contains("prepared for another cluster"));
     }
 
     @KeptAndBroken(in = "Recovery", replace = "answer.text(id)", with = "\"rollback\"")

@@ -110,6 +110,7 @@ final class Recovery {
             if (isSettling && isComplete && !owed.isEmpty()) {
                 settle();
             }
+            error = error == null && isComplete ? scan.stranded(resource.outsideName(), instance.ids()) : error;
         } catch (IOException e) {
             clusterFailed(e);
         }

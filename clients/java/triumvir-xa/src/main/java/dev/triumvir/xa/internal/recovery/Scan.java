@@ -1,5 +1,6 @@
 package dev.triumvir.xa.internal.recovery;
 
+import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Link;
 import dev.triumvir.xa.internal.link.ServerInfo;
@@ -37,6 +38,22 @@ record Scan(
         Map<BranchId, Xid> branches) {
     /** A driver that lists everything at each call may always have something new. */
     private static final int REPETITIONS_MAX = 10;
+    /** A cluster that still runs has usually finished its branch at this age. */
+    private static final long STRANDED_MILLIS = 10_000;
+
+    /** The error about a branch that another cluster has left at this resource, or null. */
+    String stranded(String resource, Ids ids) {
+        String own = ids.clusterId();
+        return branches.keySet().stream()
+                .filter(branch -> !own.equals(Ids.NO_CLUSTER) && !branch.cluster().equals(own))
+                .filter(branch -> branch.resource().equals(resource))
+                .map(BranchId::transaction)
+                .filter(id -> Ids.millis(ids.next()) - Ids.millis(id) > STRANDED_MILLIS)
+                .min(String::compareTo)
+                .map(id -> id + " is prepared for another cluster, and keeps its locks. It may be committed elsewhere."
+                        + " If the replicas have lost their data, restore the cluster")
+                .orElse(null);
+    }
 
     static Scan of(Link link, long connectedNanos, Collection<String> positions) throws SQLException, XAException {
         long began = System.nanoTime();
