@@ -84,6 +84,34 @@ describe("what is believed", () => {
     await assertRows(n, []);
   });
 
+  // The server treats a session that waits for a row's lock like one that waits for the standby server.
+  test("attempts that time out in their commit leave no sessions beyond the pool", async (test) => {
+    const [n, own] = [nextNumber(), closing(newPool("orders", "app", 1))];
+    const holder = await (isMysql ? pool.getConnection() : pool.connect());
+    const waiting = isMysql
+      ? "select id from information_schema.processlist where id <> connection_id() and info"
+      : "select pid as id from pg_stat_activity where wait_event_type = 'Lock' and query";
+    const sessions = () => query("orders", `${waiting} like '%INSERT%durable-${n}%'`);
+    let held;
+    const hold = ({ key }) =>
+      (held ??= holder.query(`insert into triumvir_step values ('${key}', 'other', 1, 'a/1', 'a', false, '7')`)).then(ignore);
+    const saga = client({ databases: { own } }).saga(`durable-${n}`);
+    await holder.query("begin");
+    try {
+      working(test, saga.local("write", "own", hold, { timeout: 1000, pause: 1, pauseMax: 1 }), { concurrency: 1 });
+      const handle = await saga.start(1);
+      await until(async () => (await sessions()).length);
+      const earlier = (await handle.describe()).failures ?? 0;
+      await described(handle, ({ failures }) => failures >= earlier + 4);
+      // The server may still be ending one.
+      assert((await sessions()).length <= 2);
+    } finally {
+      await holder.query("rollback");
+      holder.release();
+    }
+    assert.equal(await ending(saga.handle(1)), "done");
+  });
+
   if (isMysql) {
     test("the write commits in any mode, and the session keeps its settings", async (test) => {
       const own = closing(mysql.createPool({ ...settings("orders", "app"), connectionLimit: 1 }));

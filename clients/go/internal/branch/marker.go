@@ -56,7 +56,8 @@ func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before str
 
 func (m *Marker) inMySQL(ctx context.Context, conn Session, table string) error {
 	text := mysqlText
-	rows, err := conn.Exec(ctx, fmt.Sprintf(mysqlInsert, table, text(m.ID), text(m.Kind), m.AtMillis,
+	// It waits for the commit of an earlier attempt.
+	rows, err := execOrLinger(ctx, conn, fmt.Sprintf(mysqlInsert, table, text(m.ID), text(m.Kind), m.AtMillis,
 		text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value), m.AtMillis+markerAgeMax))
 	if err == nil && rows == 0 {
 		return errTooOld

@@ -213,7 +213,7 @@ func (m *Markers) Sweep(ctx context.Context, kind string, beforeMillis int64) (h
 		if rows, err = t.conn.Exec(ctx, "DELETE FROM "+t.name+expired); err != nil {
 			return err
 		}
-		return t.exec(ctx, commit)
+		return execLingering(ctx, t.conn, commit)
 	})
 	return err == nil && rows == sweptMax, err
 }

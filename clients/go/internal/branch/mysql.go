@@ -146,7 +146,7 @@ func (m *mysql) prepare(ctx context.Context) error {
 		// One round trip. It stops at the first error.
 		statements = []string{fmt.Sprintf("BEGIN NOT ATOMIC %s; %s; %s; END", marker, end, prepare)}
 	}
-	if err := m.exec(ctx, statements...); err != nil {
+	if err := execLingering(ctx, m.conn, statements...); err != nil {
 		return err
 	}
 	m.release(keep)

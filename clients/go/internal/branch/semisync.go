@@ -55,7 +55,7 @@ func (s *semiSync) ask(ctx context.Context, conn Session) (*semiSyncStatus, erro
 // commit runs statements that end with a commit, and fails unless that is clean.
 func (s *semiSync) commit(ctx context.Context, conn Session, statements ...string) error {
 	before := s.last.Load()
-	if err := execAll(ctx, conn, statements...); err != nil {
+	if err := execLingering(ctx, conn, statements...); err != nil {
 		return err
 	}
 	if before != nil && !before.isOn && time.Since(before.at) < offFor {

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"reflect"
+	"sync/atomic"
 
 	"triumvir.dev/triumvir/internal/sqlproxy"
 )
@@ -13,7 +14,8 @@ import (
 // Held is a [Session] of database/sql.
 type Held struct {
 	*sql.Conn
-	pool *sql.DB
+	pool    *sql.DB
+	lingers *atomic.Bool // whether execOrLinger has taken it over
 }
 
 // Hold takes a connection from the pool, or from the one that it wraps.
@@ -21,14 +23,21 @@ func Hold(ctx context.Context, pool *sql.DB) (Held, error) {
 	if wrapper, ok := pool.Driver().(interface{ Unwrap() *sql.DB }); ok {
 		return Hold(ctx, wrapper.Unwrap())
 	}
+	before := pool.Stats()
+	if before.MaxOpenConnections == 0 && lingering.isFull(pool) {
+		return Held{}, errLingering
+	}
 	// InUse includes the connections that are being opened. But only a pool at its limit makes a caller wait.
-	waits := pool.Stats().WaitCount
+	waits := before.WaitCount
 	SetGauge(ctx, func() bool { return pool.Stats().WaitCount > waits })
 	conn, err := pool.Conn(ctx)
-	return Held{conn, pool}, err
+	return Held{conn, pool, new(atomic.Bool)}, err
 }
 
 func (h Held) Exec(ctx context.Context, statement string) (int64, error) {
+	if h.lingers.Load() {
+		return 0, sql.ErrConnDone
+	}
 	result, err := h.ExecContext(Independent(ctx), statement)
 	if err != nil {
 		return 0, err
@@ -38,6 +47,9 @@ func (h Held) Exec(ctx context.Context, statement string) (int64, error) {
 }
 
 func (h Held) Ask(ctx context.Context, statement string) (string, error) {
+	if h.lingers.Load() {
+		return "", sql.ErrConnDone
+	}
 	rows, err := h.QueryContext(Independent(ctx), statement)
 	if err != nil {
 		return "", err
@@ -65,9 +77,17 @@ func (h Held) Key() (key any) {
 }
 
 func (h Held) Release(keep bool) {
-	if !keep {
-		_ = h.Raw(func(any) error { return driver.ErrBadConn })
+	switch {
+	case h.lingers.Load():
+	case keep:
+		_ = h.Close()
+	default:
+		h.discard()
 	}
+}
+
+func (h Held) discard() {
+	_ = h.Raw(func(any) error { return driver.ErrBadConn })
 	_ = h.Close()
 }
 

@@ -4,6 +4,7 @@ import type { Visit } from "../block";
 import type { Database } from "../cluster/cluster";
 import { opening, outside, toOpen } from "../context";
 import type { Session } from "../drivers/driver";
+import { cancel, linger } from "../drivers/sockets";
 import type { Source } from "../drivers/sources";
 import { NotPrepared, serverCode, shown } from "../errors";
 import type { Key } from "../receiving";
@@ -43,6 +44,10 @@ export abstract class Branch {
   private hasLibraryLeft = false;
   private hasEnded = false;
   private abandoned?: Promise<void>;
+  /** How many calls of `ask` have no answer yet. */
+  private asking = 0;
+  /** The call of `askLingering` that has none yet. */
+  private lingering?: Promise<unknown>;
 
   constructor(
     public visit: Visit,
@@ -156,7 +161,7 @@ export abstract class Branch {
         await this.release(!isHopeless && (await briefly(rolledBack())) === true, false);
       }
       // Without `close`, the connection goes back only when its statement has ended.
-      if (!isHopeless || this.session?.close) await this.conclude(false);
+      if (this.session?.close ? !this.lingering : !isHopeless) await this.conclude(false);
     })());
   }
 
@@ -177,14 +182,24 @@ export abstract class Branch {
   async ask(...statements: string[]): Promise<string | undefined> {
     if (this.isReleased) throw this.error(LATE);
     if (this.gate.lost) throw this.gate.lost;
+    this.asking++;
     try {
       const value = await outside(() => this.session.query(statements));
+      // A commit also succeeds if `close` has cancelled its wait.
+      if (this.isReleased && this.session.close) throw this.error(LATE);
       return value === undefined ? undefined : String(value ?? "");
     } catch (error) {
       noteErrorOfBlock(error);
       const mistake = this.explain(error, serverCode(error));
       throw mistake ? this.error(mistake, error) : (this.gate.lost ?? error);
+    } finally {
+      this.asking--;
     }
+  }
+
+  /** As `ask`, for a wait that cannot be cancelled. Until it ends, the connection keeps its place in the pool. */
+  protected askLingering(...statements: string[]): Promise<unknown> {
+    return (this.lingering = this.ask(...statements).finally(() => (this.lingering = undefined)));
   }
 
   /** Before the branch begins again. If it has work, that is lost. */
@@ -206,10 +221,17 @@ export abstract class Branch {
     const { session } = this;
     const giveBack = () => void ((!session.hasHooks || !isDone) && this.settle(isDone));
     if (isUsable && !this.gate.lost) return giveBack();
-    const closed = outside(() => (session.close ? briefly(session.close()) : this.discard().catch(ignore))).then(
-      giveBack,
-    );
-    if (session.close || isDone) await briefly(closed);
+    const closed = outside(() => (session.close ? this.close() : this.discard()).catch(ignore)).then(giveBack);
+    if ((session.close || isDone) && !this.lingering) await briefly(closed);
+  }
+
+  /** Leaves no session behind that waits for the standby server. */
+  private async close(): Promise<void> {
+    const { session } = this;
+    const isBusy = this.asking > 0 || this.gate.isBusy;
+    if (this.lingering) await linger(session.connection, this.lingering);
+    else if (isBusy && this.database.kind === "postgres") await briefly(cancel(session.connection));
+    await briefly(Promise.resolve(session.close?.()));
   }
 
   private settle(isCommitted: boolean): void {

@@ -75,7 +75,7 @@ export class Mysql extends Branch {
       `XA PREPARE ${this.xid}`,
     ];
     // MariaDB takes them in one round trip, and stops at the first error.
-    await this.ask(...(this.database.isMariadb ? [`BEGIN NOT ATOMIC ${last.join("; ")}; END`] : last));
+    await this.askLingering(...(this.database.isMariadb ? [`BEGIN NOT ATOMIC ${last.join("; ")}; END`] : last));
     await this.release(!mustClose);
     return "true";
   }
@@ -83,7 +83,7 @@ export class Mysql extends Branch {
   commitAndKeep(...statements: string[]): Promise<boolean> {
     const restore = this.hasTimeout ? [RESTORE] : [];
     return isAcknowledged(this, async () => {
-      await this.ask(...statements, ...restore, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
+      await this.askLingering(...statements, ...restore, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
       this.hasStarted = false;
     });
   }
