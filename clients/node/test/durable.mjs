@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Kysely, PostgresDialect } from "kysely";
 import mysql from "mysql2/promise";
 import pg from "pg";
 import { AlreadyDone } from "triumvir";
@@ -125,7 +126,7 @@ describe("what is believed", () => {
 
   test("after a doubtful commit, each library confirms its marker, and the hooks run once", async (test) => {
     const [numbers, hooks] = [[], []];
-    await atCommit(test, "if new.at_millis > 0 then raise warning 'cancelled'; perform pg_sleep(0.11); end if");
+    await atCommit(test, "if new.at_millis > 0 then raise warning 'cancelled'; end if");
     const run = async (library) => {
       const [n, own] = [nextNumber(), closing(guarded(await library.open("orders", "app")), library.close)];
       numbers.push(n);
@@ -164,11 +165,18 @@ describe("what is believed", () => {
     await assertRows(n, [n], []);
   });
 
-  test("if the driver may hide warnings, a slow commit is not reported", async (test) => {
-    const { open, close } = LIBRARIES["postgres.js"];
-    const allow = await atCommit(test, "perform pg_sleep(1.05)");
-    const saga = await started(test, closing(open("orders"), close), ignore);
-    assert.match(await failure(saga), /standby server may lack/);
+  test("a library that hides warnings reports nothing while there is a standby server", async (test) => {
+    // Only this pool's sessions see a standby server, so that no other test waits for it.
+    const pool = new pg.Pool({ database: "orders", options: "-c search_path=public,pg_catalog" });
+    const allow = await altered(
+      test,
+      `create function public.current_setting(text) returns text language sql as
+         $$ select case $1 when 'synchronous_standby_names' then '*' else pg_catalog.current_setting($1) end $$`,
+      "drop function public.current_setting",
+    );
+    const own = closing(new Kysely({ dialect: new PostgresDialect({ pool }) }), (db) => db.destroy());
+    const saga = await started(test, own, ignore);
+    assert.match(await failure(saga), /guarded pool of pg/);
     await allow();
     assert.equal(await ending(saga), "done");
   });

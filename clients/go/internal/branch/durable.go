@@ -35,6 +35,10 @@ func (t table) confirm(ctx context.Context, kind string) error {
 	if t.isPostgres {
 		return commitUnwarned(ctx, t.conn, insert+" WHERE "+postgresDurable+"; "+remove+"; "+commit)
 	}
+	// With a binary log of statements, InnoDB refuses writes at READ COMMITTED.
+	if err := t.exec(ctx, commit, "START TRANSACTION"); err != nil {
+		return err
+	}
 	if _, err := t.semiSync.ask(ctx, t.conn); err != nil {
 		return err
 	}

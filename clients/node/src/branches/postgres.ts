@@ -6,6 +6,7 @@
 
 import type { NativeSession } from "../drivers/native";
 import { watchWarnings } from "../drivers/warnings";
+import { TriumvirError } from "../errors";
 import type { Key } from "../receiving";
 import { Branch } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";
@@ -29,9 +30,10 @@ const WEAK_LOCK = / in (access share|row share|row exclusive|share update exclus
 export const DURABLE =
   "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR set_config('synchronous_commit', 'on', true) = 'on') " +
   "AND set_config('client_min_messages', 'warning', true) = 'warning'";
-// If the driver hides warnings, a COMMIT of more milliseconds may have been cancelled. A confirmation has more time,
-// because a distant standby server must not fail every one.
-const [QUICK, QUICK_CONFIRMATION] = [100, 1000];
+const HAS_STANDBY = "SELECT '1' WHERE current_setting('synchronous_standby_names') <> ''";
+const BLIND =
+  "this server has a synchronous standby, and the library does not show when the wait for it is cancelled. " +
+  "For local steps and `once`, run it on a guarded pool of pg, or use postgres.js 4";
 
 export class Postgres extends Branch {
   readonly nothing = "/* nothing */";
@@ -70,7 +72,7 @@ export class Postgres extends Branch {
 
   async commitAndKeep(...statements: string[]): Promise<boolean> {
     if (this.visit.state.step?.database && this.gate.isUsed) await this.checkLocks();
-    return this.commitWatched(statements, QUICK);
+    return (await this.commitWatched(statements)) ?? false;
   }
 
   beginAgain(): Promise<void> {
@@ -80,7 +82,9 @@ export class Postgres extends Branch {
 
   async confirm(...writes: string[]): Promise<boolean> {
     await this.ask(...writes, `SELECT (${DURABLE})::text`);
-    return this.commitWatched([], QUICK_CONFIRMATION);
+    const isClean = await this.commitWatched([]);
+    if (isClean === undefined) throw new TriumvirError(`${this.visit.participant}: ${BLIND}`);
+    return isClean;
   }
 
   /** Commits statements of the package by themselves, and begins again. */
@@ -206,10 +210,11 @@ export class Postgres extends Branch {
     if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
   }
 
-  private async commitWatched(statements: string[], quick: number): Promise<boolean> {
-    const start = performance.now();
+  /** Returns whether the commit was clean, or nothing if the library hides that. */
+  private async commitWatched(statements: string[]): Promise<boolean | undefined> {
     const hasWarning = await watchWarnings(this.taken ?? this.session.connection, () => this.end(...statements, "COMMIT"));
-    return !(hasWarning ?? performance.now() - start > quick);
+    if (hasWarning !== undefined) return !hasWarning;
+    return (await this.ask(HAS_STANDBY)) ? undefined : true;
   }
 
   private async end(...last: string[]): Promise<void> {

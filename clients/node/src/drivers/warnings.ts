@@ -13,12 +13,12 @@ const isWarning = ({ code }: Native) => String(code).startsWith("01");
  * pg-native, or a pool of postgres.js, where the warning of any connection counts.
  */
 export async function watchWarnings(source: Native, work: () => Promise<void>): Promise<boolean | undefined> {
-  if (source?.unsafe && source.options) {
+  // Version 3 of postgres.js has no `batch`. It reads `onnotice` only when it creates the pool.
+  if (source?.unsafe && source.options && source.batch) {
     const counter = counterOf(source.options);
     const before = counter.count;
     await work();
-    // Silence proves nothing, because version 3 reads `onnotice` only when it creates the pool.
-    return counter.count > before || undefined;
+    return counter.count > before;
   }
   if (!source?.getTypeParser || !source.connection) return void (await work());
   let hasWarning = false;

@@ -6,6 +6,7 @@ import math
 import time
 from typing import Any, NamedTuple, Protocol
 
+from ..errors import NotPrepared
 from ..steps import Steps
 from . import notices
 
@@ -29,8 +30,10 @@ STATUS = (
 )
 # For so long, a server without a standby is not asked again.
 OFF_SECONDS = 1.0
-# With a driver that hides PostgreSQL's warnings, a commit or a confirmation that takes longer counts as cancelled.
-BLIND_SECONDS, BLIND_CONFIRMATION_SECONDS = 0.1, 1.0
+BLIND = (
+    "this server has a synchronous standby, and the driver does not show when the wait for it is cancelled. "
+    "For local steps and `once`, use psycopg, psycopg2 or asyncpg"
+)
 
 
 class Session(Protocol):
@@ -64,7 +67,7 @@ class Standby:
 
     def commit(self, session: Session, steps: Steps[Any]) -> Steps[bool]:
         if session.kind == "postgres":
-            return (yield from without_warning(session, steps, BLIND_SECONDS))
+            return (yield from without_warning(session, steps))
         before, off_until = self._status, self._off_until
         yield from steps
         return time.monotonic() < off_until or follows(before, (yield from self._ask(session)))
@@ -72,7 +75,7 @@ class Standby:
     def confirm(self, session: Session, steps: Steps[Any]) -> Steps[bool]:
         """A server replicates in order. So after this write, all that the session has seen is durable."""
         if session.kind == "postgres":
-            return (yield from without_warning(session, steps, BLIND_CONFIRMATION_SECONDS))
+            return (yield from without_warning(session, steps))
         before = yield from self._ask(session)
         yield from steps
         return follows(before, (yield from self._ask(session)))
@@ -85,8 +88,9 @@ class Standby:
         return status
 
 
-def without_warning(session: Session, steps: Steps[Any], blind_seconds: float) -> Steps[bool]:
+def without_warning(session: Session, steps: Steps[Any]) -> Steps[bool]:
     with notices.collected(session.driver_connection()) as warnings:
-        began = time.monotonic()
+        if warnings is None and (yield from session.ask(EXISTS["postgres"])):
+            raise NotPrepared(BLIND)
         yield from steps
-        return time.monotonic() - began <= blind_seconds if warnings is None else not warnings
+        return not warnings
