@@ -94,8 +94,10 @@ describe("what is believed", () => {
       : "select pid as id from pg_stat_activity where wait_event_type = 'Lock' and query";
     const sessions = () => query("orders", `${waiting} like '%INSERT%durable-${n}%'`);
     let held;
-    const hold = ({ key }) =>
-      (held ??= holder.query(`insert into triumvir_step values ('${key}', 'other', 1, 'a/1', 'a', false, '7')`)).then(ignore);
+    const hold = async ({ key }, db) => {
+      await db.query(isMysql ? "set innodb_lock_wait_timeout = 300" : "set local lock_timeout = 0");
+      await (held ??= holder.query(`insert into triumvir_step values ('${key}', 'other', 1, 'a/1', 'a', false, '7')`));
+    };
     const saga = client({ databases: { own } }).saga(`durable-${n}`);
     await holder.query("begin");
     try {
