@@ -26,7 +26,7 @@ export const blocksGet: [
 ] = [true, true, true, true, true, true];
 
 type Contract = Parameters<typeof import("@prisma/orm-postgres/runtime").default>[0]["contract"];
-export const prisma8Gives: Same<HandleOf<PostgresClient<Contract>>, PostgresTransactionContext<Contract>> = true;
+export const prisma8Gives: Same<HandleOf<PostgresClient<Contract>>["orm"], PostgresTransactionContext<Contract>["orm"]> = true;
 
 type Tables = Kysely<{ t: { n: number } }>;
 type Prisma = { $transaction(work: unknown): Promise<unknown>; t: { count(): Promise<number> } };

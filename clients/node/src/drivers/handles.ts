@@ -13,7 +13,7 @@ export type ConnectionOf<D> = D extends { getConnection(): Promise<infer C> }
 
 /**
  * What a block at a registered database gets: a connection for a pool, the `EntityManager` for TypeORM, the
- * transaction for Sequelize and Prisma 8, and otherwise an object like the registered one.
+ * `Transaction` for Sequelize, and otherwise an object like the registered one.
  */
 export type HandleOf<D> = 0 extends 1 & D
   ? Native
@@ -23,11 +23,7 @@ export type HandleOf<D> = 0 extends 1 & D
       ? M
       : D extends Record<"getQueryInterface", unknown> & Record<"transaction", (options?: Native) => Promise<infer T>>
         ? T
-        : D extends Record<"orm", unknown> & Record<"transaction", (work: infer W) => Native>
-          ? W extends (tx: infer T) => Native
-            ? T
-            : never
-          : ConnectionOf<D>;
+        : ConnectionOf<D>;
 
 /** The registered databases of a client, by the names of their participants, if their types are not known. */
 export type Databases = Native;
