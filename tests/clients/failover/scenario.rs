@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use tokio::process::Command;
+use tokio::sync::Mutex;
 use triumvir_tests::{DEADLINE, PARTICIPANTS, Setup, System, path, wait};
 use triumvir_transport::Role;
 
@@ -18,8 +19,6 @@ use crate::clients::defaults::application::Application;
 
 /// Names begin with the time at which their work was asked for.
 pub(super) const TIMES: [&str; 3] = ["before", "cut", "after"];
-/// A pool may hand out each of its broken connections once.
-const TRIES_MAX: usize = 30;
 
 /// Where the adapters keep their journals. Those with a data directory relay no outbox.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -176,15 +175,19 @@ impl Scenario {
         verb: &str,
         name: impl Fn(usize) -> String,
     ) -> anyhow::Result<()> {
-        for name in (0..TRIES_MAX).map(name) {
-            self.application(kind)?.order(verb, &name)?;
-            self.hear(kind).await.context(name.clone())?;
-            if ["committed", "already"].contains(&&*self.told[&name]) {
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        anyhow::bail!("no {verb} of {kind} commits")
+        // A pool may hand out each of its broken connections once.
+        let (this, tries) = (Mutex::new(self), Cell::new(0));
+        wait(&format!("a {verb} of {kind} to commit"), async || {
+            let (mut this, name) = (this.lock().await, name(tries.replace(tries.get() + 1)));
+            this.application(kind)?.order(verb, &name)?;
+            this.hear(kind).await.context(name.clone())?;
+            let told = this.told[&name].clone();
+            Ok(["committed", "already"]
+                .contains(&&*told)
+                .then_some(())
+                .ok_or(told))
+        })
+        .await
     }
 
     fn application(&mut self, kind: &str) -> anyhow::Result<&mut Application> {
