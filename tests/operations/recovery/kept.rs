@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Code, draw_txn, prepared};
-use triumvir_tests::{PARTICIPANTS, Setup, Shop, System, replicas, wait};
+use triumvir_tests::{PARTICIPANTS, Setup, Shop, System, path, replicas, wait};
 
 /// Starts a cluster with the same name as the others, and returns it with its id.
 async fn start() -> anyhow::Result<(System, String)> {
@@ -47,6 +47,24 @@ async fn an_empty_cluster_replaces_no_backup_of_a_lost_one() -> anyhow::Result<(
         ensure!(output.status == Some(0), "{output:?}");
     }
     ensure!([".1", ".2"].map(read) == saved[1..3]);
+    Ok(())
+}
+
+/// Proves: a backup of an early release is kept, because nothing in it says whether its cluster was upgraded or lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_without_a_cluster_id_is_kept() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("backup");
+    let early = fs::read(path("tests/released/3045b71.backup"))?;
+    fs::write(&file, &early)?;
+    let (system, _) = start().await?;
+    for _ in 0..2 {
+        system
+            .run_ok(&["backup", "save", &file.to_string_lossy()])
+            .await?;
+    }
+    ensure!(fs::read(&file)? != early);
+    ensure!(fs::read(file.with_extension("without-id"))? == early);
     Ok(())
 }
 
