@@ -3,6 +3,7 @@ package dev.triumvir.spring;
 import dev.triumvir.xa.Outbox;
 import dev.triumvir.xa.internal.jdbc.Standby;
 import dev.triumvir.xa.internal.link.Receipt;
+import dev.triumvir.xa.internal.support.Log;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -64,17 +65,37 @@ public final class OutboxWriter implements Outbox.Writer {
         if (isManaged && !connection.getAutoCommit()) {
             switch (LocalTransactions.of(source)) {
                 case OPEN -> row.insert(connection);
-                case ENDED -> insertAlone(row, connection);
+                case ENDED -> insertAfterEnd(row, connection);
                 case UNKNOWN ->
                     throw new IllegalTransactionStateException("the row might never commit, because its transaction"
                             + " has failed to end, or its transaction manager is not a bean: write it before the commit");
             }
-        } else if (!isInTransaction
-                || ((isManaged || DataSourcePool.isBehind(source)) && ThreadTransactions.isInCallback())) {
+        } else if (!isInTransaction) {
             insertAlone(row, connection);
+        } else if ((isManaged || DataSourcePool.isBehind(source)) && ThreadTransactions.isInCallback()) {
+            insertAfterEnd(row, connection);
         } else {
             throw new IllegalTransactionStateException("the row would not commit or roll back with the transaction,"
                     + " because that does not cover the outbox's data source: use the outbox of the same database");
+        }
+    }
+
+    /** The connection of a read-only transaction stays so until the callbacks have run. */
+    private void insertAfterEnd(Outbox.Row row, Connection connection) throws SQLException {
+        if (!connection.isReadOnly()) {
+            insertAlone(row, connection);
+            return;
+        }
+        // The mode changes only between transactions, and a query of the callback may have begun one.
+        commit(connection);
+        connection.setReadOnly(false);
+        try {
+            insertAlone(row, connection);
+        } catch (SQLException e) {
+            Log.quietly(connection::rollback);
+            throw e;
+        } finally {
+            Log.quietly(() -> connection.setReadOnly(true));
         }
     }
 
@@ -82,10 +103,14 @@ public final class OutboxWriter implements Outbox.Writer {
     private void insertAlone(Outbox.Row row, Connection connection) throws SQLException {
         Receipt receipt = standby.receipt(connection);
         row.insert(connection);
+        commit(connection);
+        receipt.require(STANDBY_PATIENCE);
+    }
+
+    private static void commit(Connection connection) throws SQLException {
         if (!connection.getAutoCommit()) {
             connection.commit();
         }
-        receipt.require(STANDBY_PATIENCE);
     }
 
     private static boolean isPresent(String name) {

@@ -169,8 +169,36 @@ class OutboxBeanTest {
                 assertThat(parts("true")).hasSize(++rows);
             }
             rollBack(context, () -> context.publishEvent(publish));
-            assertThat(parts("true")).hasSize(rows + 1);
+            assertThat(parts("true")).hasSize(++rows);
+
+            readAndPublish(context, publish);
+            assertThat(parts("true")).hasSize(rows + 3);
         }
+    }
+
+    @Test
+    void soIsOneAfterAReadOnlyTransactionInMariaDb() throws Exception {
+        try (ConfigurableApplicationContext context = onlyOutbox()
+                .set("spring.datasource.url", Servers.stock().url("stock"))
+                .set("spring.datasource.username", Servers.stock().user())
+                .with(Listener.class)
+                .run()) {
+            readAndPublish(context, () -> context.getBean(Outbox.class).publish(at, "stock", "late"));
+        }
+        assertThat(Servers.stock().query("stock", "select 1 from triumvir_outbox where at = '" + at + "'")).hasSize(3);
+    }
+
+    /** Publishes three times after a read-only transaction. */
+    private static void readAndPublish(ConfigurableApplicationContext context, Runnable publish) {
+        var reader = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
+        reader.setReadOnly(true);
+        var template = new JdbcTemplate(context.getBean(DataSource.class));
+        Runnable query = () -> template.queryForList("select count(*) from triumvir_outbox");
+        reader.executeWithoutResult(status -> {
+            query.run();
+            List.of(publish, query, publish).forEach(OutboxBeanTest::afterCommit);
+            context.publishEvent(publish);
+        });
     }
 
     @ParameterizedTest
