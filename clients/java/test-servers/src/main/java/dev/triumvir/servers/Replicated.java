@@ -17,7 +17,10 @@ public abstract class Replicated implements AutoCloseable {
     /** It leads to the first server at the start. */
     public final Router router;
 
-    private Replicated(Database first, Database second) {
+    private final String systemDatabase;
+
+    private Replicated(Database first, Database second, String systemDatabase) {
+        this.systemDatabase = systemDatabase;
         this.first = first;
         this.second = second;
         router = new Router(first);
@@ -51,7 +54,9 @@ public abstract class Replicated implements AutoCloseable {
     public abstract List<String> waits() throws SQLException;
 
     /** The statements that wait for the replica succeed without it. */
-    public abstract void cancelWaits() throws SQLException;
+    public final void cancelWaits() throws SQLException {
+        first.execute(systemDatabase, waits().toArray(String[]::new));
+    }
 
     @Override
     public final void close() throws IOException {
@@ -79,7 +84,7 @@ public abstract class Replicated implements AutoCloseable {
         private final String link;
 
         PostgresPair(Postgres primary) throws SQLException {
-            super(primary, primary.startStandby());
+            super(primary, primary.startStandby(), "postgres");
             this.primary = primary;
             link = second.query("postgres", "show primary_conninfo").get(0);
             waitFor("*");
@@ -130,11 +135,6 @@ public abstract class Replicated implements AutoCloseable {
                     "postgres",
                     "select 'select pg_cancel_backend(' || pid || ')' from pg_stat_activity where wait_event = 'SyncRep'");
         }
-
-        @Override
-        public void cancelWaits() throws SQLException {
-            first.execute("postgres", waits().toArray(String[]::new));
-        }
     }
 
     /**
@@ -165,7 +165,7 @@ public abstract class Replicated implements AutoCloseable {
         private final String semiSync;
 
         BinlogPair(Dialect dialect, Database primary, Database replica) throws SQLException {
-            super(primary, replica);
+            super(primary, replica, "mysql");
             this.dialect = dialect;
             semiSync = "rpl_semi_sync_" + dialect.primary();
             first.execute("mysql", "set global " + semiSync + "_timeout = 86400000");
@@ -181,7 +181,7 @@ public abstract class Replicated implements AutoCloseable {
 
         @Override
         public void promote() throws SQLException {
-            second.execute("mysql", "stop replica io_thread");
+            cutOff();
             String received = field(second, "show replica status", dialect.received());
             second.execute(
                     "mysql",
@@ -212,11 +212,6 @@ public abstract class Replicated implements AutoCloseable {
                     "mysql",
                     "select concat('kill query id ', query_id) from information_schema.processlist"
                             + " where state like 'Waiting for semi-sync ACK%'");
-        }
-
-        @Override
-        public void cancelWaits() throws SQLException {
-            first.execute("mysql", waits().toArray(String[]::new));
         }
 
         /** A column of the first row. */

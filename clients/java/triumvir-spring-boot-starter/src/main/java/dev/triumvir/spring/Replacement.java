@@ -35,25 +35,22 @@ final class Replacement {
 
     /** Returns the keys of {@code substitutes} that {@code root} still holds afterwards. */
     static List<Object> apply(Object root, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
-        return run(new Replacement(root, substitutes, false), substitutes, isBorder);
+        return new Replacement(root, substitutes, false).run(isBorder);
     }
 
     /** The same as a last resort, also in {@code static final} fields. */
     static List<Object> force(Object root, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
-        return run(new Replacement(root, substitutes, true), substitutes, isBorder);
+        return new Replacement(root, substitutes, true).run(isBorder);
     }
 
-    private static List<Object> run(
-            Replacement replacement, IdentityHashMap<Object, Object> substitutes, Predicate<Object> isBorder) {
-        Object root = replacement.root;
-        Predicate<Object> isOld = it -> substitutes.getOrDefault(it, it) != it;
+    private List<Object> run(Predicate<Object> isBorder) {
+        Predicate<Object> isOld = new IdentityHashMap<>(substitutes)::containsKey;
         // A view needs no copy once its collection has changed, and a copy can have holders at several depths.
         for (boolean mayCopy : List.of(false, true, true)) {
-            List<Object> holders =
-                    Holdings.holders(root, isBorder.or(isOld).or(replacement.substitutes::containsKey));
-            holders.forEach(replacement::keepWhatIsNamedByItsClass);
+            List<Object> holders = Holdings.holders(root, isBorder.or(isOld).or(substitutes::containsKey));
+            holders.forEach(this::keepWhatIsNamedByItsClass);
             Collections.reverse(holders);
-            holders.forEach(holder -> replacement.visit(holder, mayCopy));
+            holders.forEach(holder -> visit(holder, mayCopy));
         }
         return Holdings.find(root, isOld, isBorder);
     }
