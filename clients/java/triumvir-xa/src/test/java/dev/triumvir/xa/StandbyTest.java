@@ -1,11 +1,14 @@
 package dev.triumvir.xa;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Replicated;
 import dev.triumvir.xa.SagaStatus.State;
+import java.sql.SQLTransientConnectionException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.Callable;
@@ -83,19 +86,20 @@ class StandbyTest extends SagaScenario {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"synchronous_commit = local", "client_min_messages = error"})
+    @ValueSource(strings = {"synchronous_commit = local", "synchronous_commit = off", "client_min_messages = error"})
     void rule21NoSettingOfTheSessionSkipsTheStandby(String setting) throws Exception {
         begin("postgres");
         pair.first.execute("stock", "create procedure configure() language sql as 'set " + setting + "'");
         Session session = connect(store, source);
         session.execute("call configure()");
-        Session quiet = connect(store, source);
-        quiet.execute("set client_min_messages = error");
+        Session single = connect(store, source);
+        single.execute("call configure()");
+        assertThat(put("alone", single).outcome()).isEqualTo(Outcome.COMMITTED);
         assertThat(put("before", orders, session).outcome()).isEqualTo(Outcome.COMMITTED);
         pair.cutOff();
 
         assertThat(cancelling(() -> put("after", orders, session)).outcome()).isEqualTo(Outcome.ROLLED_BACK);
-        assertThat(cancelling(() -> put("single", quiet)).outcome()).isEqualTo(Outcome.UNKNOWN);
+        assertThat(cancelling(() -> put("single", single)).outcome()).isEqualTo(Outcome.UNKNOWN);
     }
 
     @ParameterizedTest
@@ -170,8 +174,51 @@ class StandbyTest extends SagaScenario {
         assertThat(promoted.prepared()).isEmpty();
     }
 
-    /** The standby has the prepare only. Returns the place, after its owner and recovery could have confirmed. */
-    private String commitWithoutStandby(String server) throws Exception {
+    @Test
+    void aCommitThatIsGivenUpLeavesNoSessionInPostgres() throws Exception {
+        assertThat(cutOffBeforeCommit("postgres").get().outcome()).isEqualTo(Outcome.COMMITTED);
+
+        Await.until("the end of the wait", () -> pair.waits().isEmpty());
+        assertThat(owed(place(owner, store.name()))).hasSize(1);
+    }
+
+    @Test
+    @Tag("long")
+    void preparesThatTimeOutDoNotUseUpTheConnectionsOfMySql() throws Exception {
+        pair = closing(Replicated.start("mysql"));
+        connect();
+        pair.cutOff();
+        String waiting = "select id from information_schema.processlist where info like 'XA PREPARE%'";
+        while (pair.first.query("mysql", waiting).size() < 16) {
+            timeOutInPrepares();
+        }
+
+        assertThatThrownBy(() -> connect(store, source)).isInstanceOf(SQLTransientConnectionException.class);
+        pair.router.switchTo(pair.second);
+        pair.promote();
+        assertThat(put("a", connect(store, source)).outcome()).isEqualTo(Outcome.COMMITTED);
+    }
+
+    private void timeOutInPrepares() throws Exception {
+        List<Session> sessions = new ArrayList<>();
+        while (sessions.size() < 8) {
+            sessions.add(connect(store, source));
+        }
+        var all = sessions.stream()
+                .map(session -> Shared.background(() -> {
+                    MANAGER.setTransactionTimeout(1);
+                    return transact(() -> {
+                        session.put(UUID.randomUUID().toString());
+                        // With a known id, one branch needs two phases, too.
+                        var unused = owner.transactionId();
+                    });
+                }))
+                .toList();
+        Await.until("the timeouts", () -> all.stream().allMatch(Future::isDone));
+    }
+
+    /** The standby has the prepare only. */
+    private Future<Told> cutOffBeforeCommit(String server) throws Exception {
         begin(server);
         Session session = connect(store, source);
         faults.freezeBefore("commit");
@@ -179,6 +226,12 @@ class StandbyTest extends SagaScenario {
         faults.awaitFrozen();
         pair.cutOff();
         faults.thaw();
+        return told;
+    }
+
+    /** Returns the place, after its owner and recovery could have confirmed. */
+    private String commitWithoutStandby(String server) throws Exception {
+        Future<Told> told = cutOffBeforeCommit(server);
         assertThat(cancelling(told::get).outcome()).isEqualTo(Outcome.COMMITTED);
         assertThat(store.items()).containsExactly("a");
         awaitConfirmed(owner);

@@ -8,10 +8,9 @@ import dev.triumvir.servers.Database;
 import dev.triumvir.servers.MariaDb;
 import dev.triumvir.servers.MySql;
 import dev.triumvir.servers.Postgres;
+import dev.triumvir.servers.Replicated;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
 
 /** Nothing is prepared at a server that could lose it. */
 class UnfitServersTest extends Scenario {
@@ -76,11 +75,21 @@ class UnfitServersTest extends Scenario {
                 "xa_detach_on_prepare is OFF");
     }
 
-    @ParameterizedTest
-    @CsvSource({"max_prepared_transactions=0, is 0", "synchronous_standby_names=standby, is local"})
+    @Test
     @Tag("long")
-    void anApplicationThatPreparesNothingStaysHealthy(String setting, String error) throws Exception {
-        Database server = closing(Postgres.start(setting, "synchronous_commit=local"));
+    void postgresMustAllowPrepares() throws Exception {
+        staysHealthyWithoutPrepares(closing(Postgres.start("max_prepared_transactions=0")), "is 0");
+    }
+
+    @Test
+    @Tag("long")
+    void postgresMustWaitForItsStandby() throws Exception {
+        Database server = closing(Replicated.start("postgres")).first;
+        server.execute("postgres", "alter role current_user set synchronous_commit = local");
+        staysHealthyWithoutPrepares(server, "is local");
+    }
+
+    private void staysHealthyWithoutPrepares(Database server, String error) throws Exception {
         var store = new Store("unfit" + number, Shared.create(server, "stock"), "stock");
         Triumvir triumvir = start(owner());
         Session stock = connect(triumvir, store);

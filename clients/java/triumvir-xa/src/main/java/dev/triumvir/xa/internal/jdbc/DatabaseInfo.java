@@ -48,12 +48,9 @@ class DatabaseInfo implements ServerInfo {
     }
 
     static ServerInfo of(Connection handle) throws SQLException {
-        DatabaseMetaData server = handle.getMetaData();
-        String product = server.getDatabaseProductName();
-        return switch (product) {
+        return switch (handle.getMetaData().getDatabaseProductName()) {
             case "PostgreSQL" -> new PostgresInfo(handle);
-            case "MariaDB", "MySQL" ->
-                new MariaDbInfo(handle, (product + server.getDatabaseProductVersion()).contains("MariaDB"));
+            case "MariaDB", "MySQL" -> new MariaDbInfo(handle);
             default -> new DatabaseInfo(handle);
         };
     }

@@ -2,6 +2,7 @@ package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.internal.link.Site;
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Optional;
@@ -41,9 +42,15 @@ final class MariaDbInfo extends DatabaseInfo {
 
     private final boolean isMariaDb;
 
-    MariaDbInfo(Connection handle, boolean isMariaDb) throws SQLException {
+    MariaDbInfo(Connection handle) throws SQLException {
         super(handle);
-        this.isMariaDb = isMariaDb;
+        isMariaDb = isMariaDb(handle);
+    }
+
+    /** Each of the two drivers works with both servers. */
+    static boolean isMariaDb(Connection connection) throws SQLException {
+        DatabaseMetaData server = connection.getMetaData();
+        return (server.getDatabaseProductName() + server.getDatabaseProductVersion()).contains("MariaDB");
     }
 
     @Override

@@ -52,6 +52,9 @@ final class MariaDbLink extends SqlLink {
 
     private final boolean isMariaDb;
     private final SemiSync semiSync;
+    private final AbandonedSessions abandoned;
+    /** The server's number. Behind a proxy, the driver knows another one. */
+    private final long session;
     /** As the server was when this connection began. Recovery may still be looking at the former primary. */
     private final boolean waitedAfterCommit;
     /** Whether this session of MariaDB gives up each branch when it prepares it. */
@@ -59,15 +62,22 @@ final class MariaDbLink extends SqlLink {
 
     private volatile boolean hasForcedAutoCommit;
 
-    MariaDbLink(XAConnection xa, Connection handle, boolean isMariaDb, SemiSync semiSync) throws SQLException {
+    MariaDbLink(XAConnection xa, Connection handle, Standby standby) throws SQLException {
         super(xa, handle);
-        this.isMariaDb = isMariaDb;
-        this.semiSync = semiSync;
+        isMariaDb = MariaDbInfo.isMariaDb(handle);
+        semiSync = standby.semiSync;
+        abandoned = standby.abandoned;
+        abandoned.admit(handle);
+        session = session(handle);
         waitedAfterCommit = semiSync.look(handle);
         id = isMariaDb ? identify(handle) : "";
         Call ofMariaDb = driverMethod("org.mariadb.jdbc.Connection", "getThreadId");
         number = ofMariaDb == null ? driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getId") : ofMariaDb;
         firstNumber = number();
+    }
+
+    private static long session(Connection handle) throws SQLException {
+        return Long.parseLong(ServerSettings.read(handle, "select 'id', connection_id()").get("id"));
     }
 
     private static String identify(Connection handle) throws SQLException {
@@ -127,6 +137,7 @@ final class MariaDbLink extends SqlLink {
     /** MariaDB's driver closes its socket only when no thread waits there for an answer, also in {@code abort}. */
     @Override
     public void destroy() {
+        abandoned.add(session);
         var closed = new CompletableFuture<Void>();
         if (client != null) {
             var unused = closed.orTimeout(CLOSE_MILLIS, TimeUnit.MILLISECONDS).exceptionally(timeout -> {

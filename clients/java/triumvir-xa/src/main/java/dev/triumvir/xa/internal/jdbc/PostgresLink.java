@@ -3,6 +3,8 @@ package dev.triumvir.xa.internal.jdbc;
 import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Receipt;
+import dev.triumvir.xa.internal.support.Log;
+import dev.triumvir.xa.internal.support.Worker;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
@@ -19,13 +21,16 @@ import javax.transaction.xa.Xid;
 /** A connection to PostgreSQL. */
 final class PostgresLink extends SqlLink {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
+    private static final String EXECUTOR = "org.postgresql.core.QueryExecutor";
     private static final int ALIVE_SECONDS = 5;
     private static final String WAITS_AND_WARNS = "SELECT current_setting('client_min_messages') <> 'error'"
             + " AND current_setting('synchronous_commit') NOT IN ('off', 'local')";
     /** Earlier versions of pgJDBC may drop the warnings of PREPARE TRANSACTION and COMMIT PREPARED. */
     private static final int[] KEEPS_WARNINGS = {42, 7, 14};
 
-    private final Call cancel = driverMethod(CONNECTION, "cancelQuery");
+    /** Unlike the connection, it can still cancel when it is closed. */
+    private final Call executor = driverMethod(CONNECTION, "getQueryExecutor");
+
     private final PostgresStandby standby;
     /** As the server was when this connection began. Recovery may still be looking at the former primary. */
     private final boolean hadStandby;
@@ -41,7 +46,7 @@ final class PostgresLink extends SqlLink {
                 .results()
                 .mapToInt(number -> Integer.parseInt(number.group()))
                 .toArray();
-        keepsWarnings = cancel != null && Arrays.compare(version, KEEPS_WARNINGS) >= 0;
+        keepsWarnings = executor != null && Arrays.compare(version, KEEPS_WARNINGS) >= 0;
     }
 
     private boolean hasStandby() {
@@ -53,7 +58,7 @@ final class PostgresLink extends SqlLink {
         if (hasStandby()) {
             try (Statement statement = handle.createStatement()) {
                 if (isOnePhase) {
-                    statement.execute("SET LOCAL client_min_messages = warning");
+                    statement.execute(PostgresStandby.WAIT_AND_WARN);
                 } else if (!keepsWarnings || !waitsAndWarns(statement)) {
                     return this::awaitStandby;
                 }
@@ -83,9 +88,18 @@ final class PostgresLink extends SqlLink {
 
     @Override
     public void cancel() throws ReflectiveOperationException {
-        if (cancel != null) {
-            cancel.run();
+        if (executor != null) {
+            Class.forName(EXECUTOR, false, handle.getClass().getClassLoader())
+                    .getMethod("sendQueryCancel")
+                    .invoke(executor.run());
         }
+    }
+
+    /** A session that waits for the standby outlives its connection. A cancel ends it, but can hang. */
+    @Override
+    public void destroy() {
+        super.destroy();
+        Worker.spawn("cancel", () -> Log.quietly(this::cancel));
     }
 
     @Override

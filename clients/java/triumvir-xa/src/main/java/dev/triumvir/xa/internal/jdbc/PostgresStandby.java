@@ -13,12 +13,14 @@ import java.time.Duration;
 final class PostgresStandby {
     private static final String IS_CONFIGURED =
             "SELECT current_setting('synchronous_standby_names') <> '' AND NOT pg_catalog.pg_is_in_recovery()";
-    private static final String BEGIN = """
-            BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
+    /** The open transaction's commit waits for the standby, and warns if that wait is cancelled. */
+    static final String WAIT_AND_WARN = """
             SET LOCAL client_min_messages = warning;
             SELECT set_config('synchronous_commit', 'on', true)
             WHERE current_setting('synchronous_commit') IN ('off', 'local');
             """;
+
+    private static final String BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; " + WAIT_AND_WARN;
     /** It needs no table and no right, leaves nothing, and does not show in logical decoding. */
     private static final String ANY_WRITE = "SELECT pg_catalog.lo_unlink(pg_catalog.lo_create(0))";
 

@@ -3,7 +3,6 @@ package dev.triumvir.xa.internal.jdbc;
 import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Worker;
 import java.sql.Connection;
-import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -80,12 +79,6 @@ final class SemiSync {
 
     private volatile boolean waitsAfterCommit;
     private final Absence absence = new Absence();
-
-    /** Each of the two drivers works with both servers. */
-    static boolean isMariaDb(Connection connection) throws SQLException {
-        DatabaseMetaData server = connection.getMetaData();
-        return (server.getDatabaseProductName() + server.getDatabaseProductVersion()).contains("MariaDB");
-    }
 
     /** Whether the server had the wait point AFTER_COMMIT at the last look. XA PREPARE does not wait there. */
     boolean waitsAfterCommit() {

@@ -8,6 +8,7 @@ import java.sql.SQLException;
 public final class Standby {
     final PostgresStandby postgres = new PostgresStandby();
     final SemiSync semiSync = new SemiSync();
+    final AbandonedSessions abandoned = new AbandonedSessions();
 
     /** For the next write on a connection without XA, which may commit by itself. */
     public Receipt receipt(Connection connection) throws SQLException {

@@ -78,7 +78,7 @@ public interface Link {
         return false;
     }
 
-    /** For the next prepare or commit. Only in one phase may the application choose not to wait for the standby. */
+    /** For the next prepare or commit. */
     default Receipt receipt(boolean isOnePhase) throws SQLException {
         return Receipt.NONE;
     }
