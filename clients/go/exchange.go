@@ -47,6 +47,7 @@ type exchange struct {
 	patience     time.Duration
 	wait         time.Duration // for which the replica is asked to hold its answer back
 	holdsLocks   bool          // then it does not wait for a participant that is down
+	isCancel     bool          // of a saga
 	inDoubt      bool          // whether it may have been applied. A refusal says nothing about the times before
 }
 
@@ -54,6 +55,10 @@ type exchange struct {
 func (e *exchange) changes() bool {
 	return e.call == callCommit || e.call == callAbort || e.call == callChange
 }
+
+// mayOverlap reports whether a slow request is also sent to the next replica. A second claim would take a second
+// attempt, and a second cancel could undo the saga's successor.
+func (e *exchange) mayOverlap() bool { return e.call != callClaim && !e.isCancel }
 
 // An answer is a document from a replica.
 type answer struct {

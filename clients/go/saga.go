@@ -144,7 +144,11 @@ func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
 
 // Cancel undoes the saga, unless the running attempt takes it past its pivot. After the pivot, it is refused.
 func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err error) {
-	err = h.change(ctx, "POST", "/cancel", []byte("{}"), &saga)
+	if err = h.err; err == nil {
+		e := &exchange{call: callChange, method: "POST", path: h.path + "/cancel", body: []byte("{}"),
+			patience: h.client.config.Patience, isCancel: true}
+		err = h.client.fetch(ctx, e, &saga)
+	}
 	return saga, err
 }
 

@@ -32,7 +32,7 @@ type sending struct {
 }
 
 // send sends a request to one replica after another until the answer is final, and does not wait long for any of
-// them. That is safe: the cluster applies a request once, however often it is sent.
+// them. That is safe: the cluster applies a request once, however often it is sent. See mayOverlap for the exceptions.
 func (c *Client) send(ctx context.Context, e *exchange) (*answer, error) {
 	s := &sending{exchange: e, client: c, idle: c.replicas.order(), open: map[int]string{}}
 	s.replies = make(chan reply, len(s.idle))
@@ -108,8 +108,8 @@ func (s *sending) askNext(ctx context.Context) <-chan time.Time {
 		return nil
 	}
 	go ask()
-	if s.call == callClaim {
-		return nil // A second claim would take a second attempt.
+	if !s.mayOverlap() {
+		return nil
 	}
 	return time.After(s.wait + c.hedge)
 }

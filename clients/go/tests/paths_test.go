@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/tuning"
 	"triumvir.dev/triumvir/triumvirtest"
 )
 
@@ -267,4 +268,26 @@ func TestLimitsHoldOverAllWorkers(t *testing.T) {
 	}
 	// The cluster may read its clock a little apart for the limit and for the attempt.
 	equal(t, slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare)) > 800*time.Millisecond, true)
+}
+
+func TestASlowCancelSparesTheSuccessor(t *testing.T) {
+	w := world{plainShop(t), limited(t), nil}
+	cart, _ := w.receiver()
+	saga := cart.Handle("1")
+	for n := 1; n <= 2; n++ {
+		must(cart.SignalOrStart(w.ctx, "1", adding(n), n))
+		w.reaches(saga, "waiting")
+	}
+	var cancels atomic.Int32
+	slow := func(p passage) (int, string) {
+		cancels.Add(1)
+		defer time.Sleep(2 * tuning.Hedge)
+		return p.forward()
+	}
+	own := must(triumvir.New(triumvir.Config{Replicas: []string{gateway(t, slow), gateway(t, slow)}}))
+	kind, _, _ := strings.Cut(must(saga.Describe(w.ctx)).Name, "/")
+	must(own.Saga(kind).Handle("1").Cancel(w.ctx))
+	equal(t, cancels.Load(), 1)
+	until(t, "the successor has started", func() bool { return string(must(saga.Describe(w.ctx)).Input) == "2" })
+	w.reaches(saga, "waiting")
 }

@@ -50,6 +50,27 @@ describe("paths in a cluster", { concurrency: true }, () => {
 describe("paths behind a gateway", { concurrency: true }, () => {
   after(workersStopped);
 
+  test("a slow cancel spares the successor", async (test) => {
+    const cart = kind("spared").wait("gate").wait("next", { signals: ["add"] });
+    const [key, sent] = [shop.nextNumber(), []];
+    const saga = cart.handle(key);
+    working(test, cart);
+    for (const input of [1, 2]) {
+      await cart.signalOrStart(key, "add", null, { input });
+      await described(saga, ({ step }) => step === "gate");
+    }
+    const succeeded = () => described(saga, ({ input }) => input === 2);
+    function slow(_, forward) {
+      sent.push(sent.length ? succeeded().then(forward) : forward());
+      return setTimeout(2 * own.cluster.hedge, sent.at(-1));
+    }
+    const gateways = await Promise.all([1, 2].map(() => shop.behindGateway(test, slow)));
+    const own = shop.client({ replicas: gateways.flatMap(({ cluster }) => cluster.replicas.all) });
+    await own.saga("paths-spared").handle(key).cancel();
+    await Promise.all(sent);
+    assert.equal((await succeeded()).cause ?? null, null);
+  });
+
   test("an attempt of an older cluster can use none of this", async (test) => {
     const own = await shop.behindGateway(test, async (_, forward) => {
       const [status, answer] = await forward();

@@ -1,5 +1,5 @@
 // Sends a request to one replica after another until the answer is final, and also to the next one while a replica is
-// silent. That is safe: all requests are idempotent.
+// silent. That is safe: requests are idempotent, unless they have `isAlone`.
 
 import { type Answer, Refused, Unavailable, Unknown } from "../errors";
 import { parsed } from "../values";
@@ -52,6 +52,8 @@ export interface Exchange extends Request {
   wait?: number;
   /** Then it does not wait for a participant that is down. */
   isUrgent?: boolean;
+  /** Then the next replica is asked only after a failure, and not while one is slow. */
+  isAlone?: boolean;
   /** Whether it may have been applied. A refusal says nothing about the times before. */
   inDoubt?: boolean;
 }
@@ -75,7 +77,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
     signal?.throwIfAborted();
     if (isDue) {
       requests.add();
-      due = performance.now() + (exchange.wait ?? 0) + cluster.hedge;
+      due = exchange.isAlone ? Infinity : performance.now() + (exchange.wait ?? 0) + cluster.hedge;
     }
     const next = await requests.next(refusal || requests.isFull ? Infinity : due);
     isDue = !next;

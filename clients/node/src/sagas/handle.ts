@@ -191,7 +191,8 @@ export class SagaHandle {
 
   /** Undoes the saga, unless it has passed its pivot. */
   cancel(options: Abortable = {}): Promise<SagaDescription> {
-    return this.ask({ call: "change", method: "POST", path: "/cancel", body: "{}" }, options);
+    // A second request could undo the successor.
+    return this.ask({ call: "change", method: "POST", path: "/cancel", body: "{}", isAlone: true }, options);
   }
 
   private async signalNow(name: string, value: unknown, options: SignalOptions): Promise<SagaDescription> {
