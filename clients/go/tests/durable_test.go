@@ -185,3 +185,26 @@ func TestMarkersWithAndWithoutPreparedStatements(t *testing.T) {
 		}
 	}
 }
+
+func TestMarkersWithABinaryLogOfStatements(t *testing.T) {
+	if !isMySQL || !isMariaDB() {
+		t.Skip("this belongs to the run with MariaDB")
+	}
+	p := startPrimary(t)
+	_, config := ordersWith(t, libraries.All[0], p.owner+"?binlog_format=STATEMENT")
+	run := func(t *testing.T, kind string, result error) string {
+		order := losingOneReport(t, config).Saga(kind)
+		work(t, order, triumvir.Plan{Steps: steps(local(returning(nil, result)))})
+		return must(must(order.Start(t.Context(), "1", nil)).Wait(limited(t)))
+	}
+	equal(t, run(t, newKind(), nil), "done")
+	t.Run("a refusal", func(t *testing.T) { equal(t, run(t, newKind(), triumvir.Refuse("no")), "undone") })
+	t.Run("an expired marker", func(t *testing.T) {
+		kind := newKind()
+		must(p.Exec("insert into triumvir_step values ('old', ?, 1, '-', '-', false, 'null')", kind))
+		run(t, kind, nil)
+		until(t, "it is gone", func() bool {
+			return p.QueryRow("select 1 from triumvir_step where id = 'old'").Scan(new(int)) == sql.ErrNoRows
+		})
+	})
+}

@@ -59,6 +59,7 @@ const (
 	myWrongState  = 1399
 	myOutside     = 1400
 	myInProgress  = 1568
+	myNeedsRowLog = 1665
 )
 
 var (

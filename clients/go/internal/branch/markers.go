@@ -18,6 +18,9 @@ const (
 	// The setting completion_type of MariaDB and MySQL could begin another transaction.
 	commit = "COMMIT AND NO CHAIN"
 
+	// With a binary log of statements, InnoDB refuses writes at lower levels. This fails in an open transaction.
+	mysqlWritable = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
+
 	// Of two workers, the second must fail at once. With IF NOT EXISTS, its CREATE INDEX would wait for running steps, and
 	// block all others.
 	postgresMarkers = `CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ` +
@@ -187,7 +190,7 @@ func (m *Markers) Write(ctx context.Context, marker *Marker) error {
 		if t.isPostgres {
 			return marker.inPostgres(ctx, t.conn, t.name, t.begin()[0])
 		}
-		if err := t.exec(ctx, t.begin()...); err != nil {
+		if err := t.exec(ctx, mysqlWritable, "START TRANSACTION"); err != nil {
 			return err
 		}
 		if err := marker.inMySQL(ctx, t.conn, t.name); err != nil {
@@ -210,7 +213,14 @@ func (m *Markers) Sweep(ctx context.Context, kind string, beforeMillis int64) (h
 		if err = t.exec(ctx, t.begin()...); err != nil {
 			return err
 		}
-		if rows, err = t.conn.Exec(ctx, "DELETE FROM "+t.name+expired); err != nil {
+		remove := "DELETE FROM " + t.name + expired
+		if rows, err = t.conn.Exec(ctx, remove); mysqlNumber(err) == myNeedsRowLog {
+			// Only on such a server, the batch locks gaps.
+			if err = t.exec(ctx, "ROLLBACK AND NO CHAIN", mysqlWritable, "START TRANSACTION"); err == nil {
+				rows, err = t.conn.Exec(ctx, remove)
+			}
+		}
+		if err != nil {
 			return err
 		}
 		return execLingering(ctx, t.conn, commit)

@@ -25,6 +25,8 @@ const POSTGRES_SCHEMA =
 const MYSQL_SCHEMA =
   "SELECT HEX(table_schema) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'";
 const BATCH = 500;
+// With a binary log of statements, InnoDB refuses writes at READ COMMITTED.
+const NEEDS_ROW_LOG = /^1665$/;
 const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
 
 export interface Marker {
@@ -131,11 +133,14 @@ export class Markers {
     const expired = `${table} WHERE kind = '${this.kind}' AND at_millis < ${this.local.expired_before_millis}`;
     const batch = `${expired} ORDER BY at_millis LIMIT ${BATCH}`;
     const gone = `DELETE FROM ${table} WHERE id = ANY (ARRAY(SELECT id FROM ${batch})) RETURNING 1`;
-    const count = await this.side.ask(signal, (isPostgres) =>
+    const statements = (isPostgres: boolean) =>
       isPostgres
         ? [`WITH gone AS (${gone}) SELECT count(*)::text FROM gone`]
-        : [`DELETE FROM ${batch}`, "SELECT ROW_COUNT()"],
-    );
+        : [`DELETE FROM ${batch}`, "SELECT ROW_COUNT()"];
+    const count = await this.side.ask(signal, statements).catch((error) => {
+      if (!has(error, NEEDS_ROW_LOG)) throw error;
+      return this.side.ask(signal, statements, "repeatable read");
+    });
     return Number(count) >= BATCH;
   }
 
@@ -152,7 +157,7 @@ export class Markers {
     const id = `'${randomUUID()}'`;
     const insert = this.insert(`${id}, '${this.kind}', 0, '-', '-', false, 'null'`);
     if (await branch.confirm(insert, `DELETE FROM ${this.table} WHERE id = ${id}`)) return found;
-    throw new Undecided(`${this.side.name}: the standby server may lack the marker: the wait for it was cancelled or slow`);
+    throw new Undecided(`${this.side.name}: the standby server may lack the marker: the wait for it ended early`);
   }
 
   /** The value becomes part of a request as it is. */

@@ -46,14 +46,14 @@ export class Side {
   }
 
   /** Returns the first value of a query, which sees all that is committed and nothing else. */
-  ask(signal: AbortSignal, statements: (isPostgres: boolean) => string[]): Promise<string | undefined> {
+  ask(signal: AbortSignal, statements: (isPostgres: boolean) => string[], isolation?: Isolation): Promise<string | undefined> {
     const work = async (branch: Branch) => {
       await branch.begin();
       const value = await branch.ask(...statements(isPostgres(branch)));
       await branch.commit();
       return value;
     };
-    return this.run(signal, work, "read committed");
+    return this.run(signal, work, isolation ?? "read committed");
   }
 }
 
