@@ -19,7 +19,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/stdlib"
+
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/tests/internal/changed/pq"
 	"triumvir.dev/triumvir/tests/internal/libraries"
 )
 
@@ -112,13 +115,35 @@ func TestWaitsThatAreCancelledAtOnce(t *testing.T) {
 	p := startPrimary(t)
 	t.Run("local steps", p.localSteps)
 	t.Run("Once", p.once)
-	t.Run("a driver that hides warnings", p.blind)
+	for name, below := range map[string]driver.Conn{"unknown": struct{ driver.Conn }{}, "nil": nil, "pq": pq.Conn(), "pgx": &stdlib.Conn{}} {
+		t.Run("a driver that hides warnings: "+name, func(t *testing.T) { p.blind(t, below) })
+	}
 }
 
-func (p *primary) blind(t *testing.T) {
+// disguised is a connector whose connections claim to wrap below.
+type disguised struct {
+	driver.Connector
+	below driver.Conn
+}
+
+type disguisedConn struct {
+	driver.Conn
+	driver.ExecerContext
+	below driver.Conn
+}
+
+func (d disguised) Connect(ctx Context) (driver.Conn, error) {
+	conn, err := d.Connector.Connect(ctx)
+	execer, _ := conn.(driver.ExecerContext)
+	return &disguisedConn{conn, execer, d.below}, err
+}
+
+func (d *disguisedConn) Raw() driver.Conn { return d.below }
+
+func (p *primary) blind(t *testing.T, below driver.Conn) {
 	onlyWithPostgres(t)
 	connector := must(p.Driver().(driver.DriverContext).OpenConnector(p.owner))
-	db := triumvir.Wrap(sql.OpenDB(&disturbed{Connector: connector, answer: func() error { return nil }}))
+	db := triumvir.Wrap(sql.OpenDB(disguised{connector, below}))
 	t.Cleanup(func() { db.Close() })
 	stop := p.cancelWaits(t)
 	own := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": db}}))

@@ -41,7 +41,11 @@ func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before str
 	if pipeline, ok := conn.(Pipeline); ok {
 		insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
 		saga, value := fmt.Sprintf(`\x%x`, m.Saga), fmt.Sprintf(`\x%x`, m.Value)
-		err = wireOf(conn).commit(ctx, func() error {
+		wire := wireOf(conn)
+		if wire == nil {
+			return errOtherPgx
+		}
+		err = wire.commit(ctx, func() error {
 			return pipeline.Queue(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, saga, m.Step, fmt.Sprint(m.IsRefusal), value)
 		})
 	} else {

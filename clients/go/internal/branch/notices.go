@@ -25,14 +25,14 @@ func innermost(raw any) any {
 // pqNotices is the field that pq.SetNoticeHandler sets. This module imports no driver, so it cannot call that function.
 type pqNotices struct{ handler reflect.Value }
 
-// noticesOf returns nil for another driver, and for a version of lib/pq that lacks the field.
+// noticesOf returns nil for another driver, and for a version of lib/pq with other fields.
 func noticesOf(raw any) *pqNotices {
 	conn := reflect.ValueOf(raw)
-	if conn.Type().String() != "*pq.conn" {
+	if !conn.IsValid() || conn.Type().String() != "*pq.conn" || conn.Elem().Kind() != reflect.Struct {
 		return nil
 	}
 	field := conn.Elem().FieldByName("noticeHandler")
-	if !field.IsValid() || field.Type().String() != "func(*pq.Error)" {
+	if !field.IsValid() || field.Type().String() != "func(*pq.Error)" || !hasTexts(field.Type().In(0).Elem(), "Code", "Message") {
 		return nil
 	}
 	return &pqNotices{reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem()}

@@ -24,6 +24,8 @@ const (
 var errBlind = errors.New("triumvir: this server has a synchronous standby, and the driver does not show when the wait " +
 	"for it is cancelled. Use pgx or lib/pq for local steps and Once")
 
+var errOtherPgx = errors.New("triumvir: the package cannot read the server's warnings from this version of pgx")
+
 // commitUnwarned sends a text that ends with a commit, and fails unless that is clean.
 func commitUnwarned(ctx context.Context, conn Session, text string) error {
 	var wire *pgxWire
@@ -72,18 +74,23 @@ type serverError struct{ state, message string }
 func (e serverError) Error() string    { return "ERROR: " + e.message + " (SQLSTATE " + e.state + ")" }
 func (e serverError) SQLState() string { return e.state }
 
-// wireOf takes a connection of pgx's stdlib, or one that gives its pgx.Conn in the same way. For others it returns nil.
+// wireOf takes a connection of pgx's stdlib, or one that gives its pgx.Conn in the same way. It returns nil for others,
+// and for a version of pgx with other methods.
 func wireOf(raw any) *pgxWire {
-	get := reflect.ValueOf(raw).MethodByName("Conn")
-	if !get.IsValid() || get.Type().String() != "func() *pgx.Conn" || get.Type().Out(0).Elem().PkgPath() != "github.com/jackc/pgx/v5" {
+	conn := get(get(reflect.ValueOf(raw), "Conn", "*pgx.Conn"), "PgConn", "*pgconn.PgConn")
+	frontend := get(conn, "Frontend", "*pgproto3.Frontend")
+	w := &pgxWire{
+		sendQuery: method(frontend, "SendQuery", "func(*pgproto3.Query)"),
+		flush:     method(frontend, "Flush", "func() error"),
+		receive:   method(conn, "ReceiveMessage", "func(context.Context) (pgproto3.BackendMessage, error)"),
+	}
+	if !w.sendQuery.IsValid() || !w.flush.IsValid() || !w.receive.IsValid() || !hasTexts(w.sendQuery.Type().In(0).Elem(), "String") {
 		return nil
 	}
-	conn := get.Call(nil)[0].MethodByName("PgConn").Call(nil)[0]
-	frontend := conn.MethodByName("Frontend").Call(nil)[0]
-	return &pgxWire{
-		sendQuery: frontend.MethodByName("SendQuery"), flush: frontend.MethodByName("Flush"),
-		receive: conn.MethodByName("ReceiveMessage"), conn: conn.Interface().(pgConn),
+	if w.conn, _ = conn.Interface().(pgConn); w.conn == nil || conn.Type().Elem().PkgPath() != "github.com/jackc/pgx/v5/pgconn" {
+		return nil
 	}
+	return w
 }
 
 func (w *pgxWire) queue(text string) {
@@ -109,7 +116,12 @@ func (w *pgxWire) commit(ctx context.Context, queue func() error) error {
 		if err, _ = results[1].Interface().(error); err != nil {
 			break
 		}
-		switch message := results[0].Elem().Elem(); message.Type().Name() {
+		message := reflect.Indirect(results[0].Elem())
+		if !isReadable(message) {
+			err = errOtherPgx
+			break
+		}
+		switch message.Type().Name() {
 		case "NoticeResponse":
 			if message.FieldByName("Code").String() == warning {
 				warned = fmt.Errorf("%w: %v", ErrUnconfirmed, message.FieldByName("Message"))
@@ -122,6 +134,15 @@ func (w *pgxWire) commit(ctx context.Context, queue func() error) error {
 	}
 	w.abandon(ctx)
 	return err
+}
+
+// isReadable reports whether a message is valid, and has the fields of a report if and only if it has the name of one.
+func isReadable(message reflect.Value) bool {
+	if !message.IsValid() {
+		return false
+	}
+	name := message.Type().Name()
+	return (name == "NoticeResponse" || name == "ErrorResponse") == hasTexts(message.Type(), "Code", "Message")
 }
 
 // abandon does what pgx does. Otherwise the session would go on waiting, and the next statement would get its answers.
