@@ -3,6 +3,7 @@ package triumvir
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -94,6 +95,8 @@ type described struct {
 }
 
 type describer struct{ *Client }
+
+func (c describer) Log() *slog.Logger { return c.log() }
 
 func (c describer) Describe(ctx context.Context, participant string) (*branch.Database, error) {
 	begun, err := c.begin(ctx, participant)

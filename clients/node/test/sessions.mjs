@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import mysql from "mysql2";
+import pg from "pg";
 import { guarded } from "triumvir";
-import { behindGateway, client, ignore, isMysql, mistake, newPool, triumvir } from "./shop.mjs";
+import { assertRows, behindGateway, client, ignore, insert, isMysql, mistake, newPool, nextNumber, query, triumvir } from "./shop.mjs";
 import { plain } from "./stacks.mjs";
 
 function onePool(test, name = "orders") {
@@ -93,6 +94,46 @@ if (isMysql) {
     await triumvir.transact((t) => t.at("orders", pool, ignore));
   });
 } else {
+  test("a single client that cannot be fenced commits nothing after a ROLLBACK past the handle", async (test) => {
+    // pg-native needs a compiler, so it is tested only where it is installed.
+    for (const { Client } of [pg, pg.native].filter(Boolean)) {
+      const [own, n] = [new Client({ database: "orders" }), nextNumber()];
+      await own.connect();
+      test.after(() => own.end());
+      // As behind a pooler.
+      own.processID &&= 1;
+      const run = (work) => triumvir.transact((t) => t.at("orders", own, work));
+      const write = () => own.query(insert(n));
+      await assert.rejects(
+        run(() => own.query("rollback").then(write, write)),
+        mistake(/ROLLBACK/),
+      );
+      await assertRows(n, []);
+      await run(write);
+      await assertRows(n, [n], []);
+    }
+  });
+
+  test("a user who may not check the identity is warned, and commits nothing in another database", async (test) => {
+    const [n, warnings, wrong, right] = [nextNumber(), [], onePool(test, "stock"), onePool(test, "stock")];
+    async function deny(_, forward) {
+      const answer = await forward();
+      for (const one of answer[1].participants ?? []) one.identity = { query: "SELECT rolname FROM pg_authid", value: "x" };
+      return answer;
+    }
+    const own = await behindGateway(test, deny, { logger: { warn: (text) => warnings.push(text) } });
+    const work = async (t) => {
+      await t.at("stock", right, (db) => db.query(insert(n)));
+      await t.at("orders", wrong, (db) => db.query(insert(nextNumber())));
+    };
+    const refusal = await own.transact(work).catch((error) => error);
+    const left = await query("stock", "select gid from pg_prepared_xacts where database = 'stock' and gid like '%/orders/%'");
+    for (const { gid } of left) await query("stock", `rollback prepared '${gid}'`);
+    assert.deepEqual([refusal?.word, left.length], ["other-database", 1]);
+    await assertRows(n, []);
+    assert.match(warnings.join(), /orders: this user may not check/);
+  });
+
   test("each block has its own isolation level, and the session's lock timeout is kept", async (test) => {
     const pool = onePool(test);
     const show = (name, options) =>

@@ -3,6 +3,7 @@ package branch
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ const checkedMax = 1000
 // A Cluster can be asked again about a participant.
 type Cluster interface {
 	Describe(ctx context.Context, participant string) (*Database, error)
+	Log() *slog.Logger
 }
 
 // A Database is what the cluster says about a participant.
@@ -27,6 +29,7 @@ type Database struct {
 	markers string
 
 	semiSync semiSync
+	denial   sync.Once
 
 	// Whether the last connection that was checked led to it, in MariaDB and with autocommit.
 	isUsual atomic.Bool
@@ -75,7 +78,14 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 		found, err := ask(ctx, identity.Query)
 		isDenied := sqlState(err) == "42501" || slices.Contains(denials, mysqlNumber(err))
 		switch {
-		case isDenied, err == nil && found == identity.Value:
+		case isDenied:
+			// To refuse would break programs whose users never needed this right. The adapter votes NO for work that it lacks.
+			b.Database.denial.Do(func() {
+				b.Cluster.Log().WarnContext(ctx, "triumvir: this user may not check that its connections lead to the "+
+					"participant's database. Grant the right", "participant", b.Participant, "error", err)
+			})
+			fallthrough
+		case err == nil && found == identity.Value:
 			b.Database.setChecked(b.key, "")
 			return nil
 		case err != nil && sqlState(err) != "42P01" && mysqlNumber(err) != myNoTable:

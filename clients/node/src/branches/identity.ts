@@ -1,6 +1,6 @@
 // Finds a connection that leads to another database than its participant's. Work there would stay prepared for ever.
 
-import { serverCode } from "../errors";
+import { serverCode, shown } from "../errors";
 import type { Branch } from "./branch";
 
 /** A query with one text as its result, and the result in the participant's database. */
@@ -10,6 +10,7 @@ export interface Identity {
 }
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
+const UNCHECKED = "this user may not check that its connections lead to the participant's database. Grant the right";
 
 // The errors for a missing privilege.
 const DENIED = ["42501", "1044", "1142", "1143", "1227", "1370"];
@@ -42,6 +43,8 @@ export async function checkIdentity(branch: Branch, { query }: Identity): Promis
     found = await branch.ask(query);
   } catch (error) {
     if (!DENIED.includes(serverCode(error) ?? "")) throw error;
+    // To refuse would break programs whose users never needed this right. The adapter votes NO for work that it lacks.
+    branch.visit.state.cluster.warn(`${branch.visit.participant}: ${UNCHECKED}: ${shown(error)}`);
     return remember(branch.source.origin, branch, false);
   }
   await compareIdentity(branch, found ?? "");

@@ -166,6 +166,7 @@ export class Postgres extends Branch {
 
   private async fence(): Promise<void> {
     // Behind a pooler, the driver knows another number, and a setting would stay behind for other clients.
+    // pg-native shows no number, so it may be behind one. Such a client has what a pool's has: the gate and the guard.
     const isDirect = `pg_backend_pid() = ${Number(Object(this.session.connection).processID) || 0}`;
     const isDue = `${isDirect} AND current_setting('${READ_ONLY}') = 'off'`;
     const set = await this.ask(
