@@ -303,10 +303,26 @@ def test_a_call_that_holds_the_interpreter_runs_once(kind):
 def test_a_deputy_that_ends_is_replaced(monkeypatch):
     started, usual = [], subprocess.Popen
     monkeypatch.setattr(subprocess, "Popen", lambda *args, **more: started.append(usual(*args, **more)) or started[-1])
-    with deputy.running(Triumvir(), "report", 6, dict) as write:
+    with deputy.running(Triumvir(), "report", 6, dict, list) as write:
         started[0].terminate()
-        servers.until(lambda: write() or len(started) == 2)
+        assert servers.until(lambda: write() or len(started) == 2)
     assert all(one.returncode for one in started)
+
+
+def test_a_worker_whose_deputy_fails_takes_leases_that_outlast_its_calls(kind, triumvir_cluster, monkeypatch):
+    def note(path, answer):
+        if "/claims/" in path and "id" in answer[1]:
+            leases.append(answer[1]["lease_millis"])
+        return answer
+
+    assert deputy.is_possible()
+    monkeypatch.setattr(deputy, "START", "raise SystemExit(1)")
+    leases, starter = [], Triumvir().saga(kind)
+    with gateway(triumvir_cluster.replicas[0], note) as (address, _):
+        report = Triumvir([address]).saga(kind)
+        report.call(name="render", timeout=LONG)(lambda call: None)
+        with report.working(1, lease=LONG - 1):
+            assert servers.until(lambda: starter.start(len(leases)).wait(LONG) and LONG * 1000 in leases)
 
 
 def test_a_deputy_that_cannot_import_the_package_is_not_relied_on(monkeypatch):

@@ -32,14 +32,18 @@ class Claims:
         self.lease = seconds(lease)
         if not LEASE_MIN <= self.lease <= LEASE_MAX:
             raise Malformed(f"`lease` must be from {LEASE_MIN} to {LEASE_MAX:.0f} seconds: {lease}")
-        if self.lease < plan.longest_call() and not deputy.is_possible():
-            self.lease = min(plan.longest_call(), LEASE_MAX)
         self.needs_deputy = self.lease < plan.longest_call() and deputy.is_possible()
-        own = {"worker": checked_name(name), "lease_millis": round(self.lease * 1000)}
-        self._client, self._plan, steps = client, plan, plan.seal()
-        self._older, self._fields = json.dumps(steps), json.dumps({**steps, **own})[1:-1]
+        self._client, self._plan, self._name = client, plan, checked_name(name)
+        self._older, self._fields = json.dumps(plan.seal()), self._write_fields()
         self._older_until = self._noticed = -math.inf
         self._notice: str | None = None
+        if not self.needs_deputy:
+            self.outlast_calls()
+
+    def outlast_calls(self) -> None:
+        """From now on, asks for leases that need no renewal during a call."""
+        self.lease = max(self.lease, min(self._plan.longest_call(), LEASE_MAX))
+        self._fields = self._write_fields()
 
     def send(self, text: str, wait: float) -> Steps[Document]:
         """With the same `text`, the cluster gives the same attempt again."""
@@ -58,6 +62,9 @@ class Claims:
 
     def for_commit(self, text: str) -> str:
         return f'{{{self._fields},"claim":"{text}","kind":"{self._plan.kind}"}}'
+
+    def _write_fields(self) -> str:
+        return json.dumps({**self._plan.seal(), "worker": self._name, "lease_millis": round(self.lease * 1000)})[1:-1]
 
     def _note(self, notice: str | None) -> None:
         if not notice:

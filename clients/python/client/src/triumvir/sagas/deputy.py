@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ..base import Client
-from ..errors import Error
+from ..errors import Unavailable, Unknown
 from ..steps import run
 
 log = logging.getLogger("triumvir")
@@ -52,9 +52,12 @@ def command(worker: int) -> list[str]:
 
 @contextmanager
 def running(
-    client: Client, kind: str, lease: float, calls: Callable[[], dict[str, float]]
+    client: Client, kind: str, lease: float, calls: Callable[[], dict[str, float]], failed: Callable[[], None]
 ) -> Iterator[Callable[[], None]]:
-    """Yields the function that writes the note. `calls` returns the deadline of each, by its id."""
+    """Yields the function that writes the note. `calls` returns the deadline of each, by its id.
+
+    `failed` is called when the process has ended. Another one starts for the running calls, but it may fail, too.
+    """
     cluster, turn = client._cluster, threading.Lock()
     worker = {"kind": kind, "lease": lease, "credentials": cluster.connections.credentials.paths()}
     process: subprocess.Popen[bytes]
@@ -72,8 +75,11 @@ def running(
             now = time.monotonic()
             note = {**worker, "replicas": cluster.replicas.all(), "calls": calls(), "at": now}
             os.pwrite(file.fileno(), f"{json.dumps(note)}\n".encode(), 0)
+            if process.poll() is None:
+                return
+            failed()
             # A service manager sends its SIGTERM to every process, while the worker still finishes its calls.
-            if now - started > RESTART_AFTER and process.poll() is not None:
+            if now - started > RESTART_AFTER:
                 started = now
                 log.warning("the process that renews the leases of %s has ended with %d", kind, process.returncode)
                 with suppress(OSError):
@@ -95,8 +101,8 @@ def running(
 def main(worker: int) -> None:
     client, pause = None, 0.1
     while os.getppid() == worker:
-        # A note that cannot be parsed is being written.
-        with suppress(Error, OSError, ValueError):
+        # A note that cannot be parsed is being written. A lasting error ends the process, which the worker notices.
+        with suppress(Unavailable, Unknown, json.JSONDecodeError):
             note = json.loads(os.pread(0, os.fstat(0).st_size, 0).partition(b"\n")[0])
             now, pause = time.monotonic(), note["lease"] * SILENT_AFTER
             calls = [call for call, deadline in note["calls"].items() if now < deadline]

@@ -17,7 +17,7 @@ from ..errors import Error
 from ..steps import Steps, run
 from . import deputy
 from .attempt import Attempt
-from .claims import WARN_EVERY, new_text
+from .claims import WARN_EVERY, Claims, new_text
 
 log = logging.getLogger("triumvir")
 
@@ -65,12 +65,12 @@ class Slot:
 
 
 class Keeper:
-    def __init__(self, client: Client, kind: str, size: int, lease: float, needs_deputy: bool) -> None:
+    def __init__(self, client: Client, kind: str, size: int, claims: Claims) -> None:
         self.slots: list[Slot] = []
-        self._client, self._kind, self._lease = client, kind, lease
+        self._client, self._kind, self._lease = client, kind, claims.lease
         self._abandoned_max = ABANDONED_PER_SLOT * size
         self._warned = -math.inf
-        self._needs_deputy = needs_deputy
+        self._claims = claims
         self._tell_deputy: Callable[[], None] = lambda: None
 
     def is_busy(self) -> bool:
@@ -94,8 +94,8 @@ class Keeper:
                     log.exception("the worker for %s could not look after its attempts", self._kind)
 
         with ExitStack() as stack:
-            if self._needs_deputy:
-                running = deputy.running(self._client, self._kind, self._lease, self._calls)
+            if self._claims.needs_deputy:
+                running = deputy.running(self._client, self._kind, self._lease, self._calls, self._claims.outlast_calls)
                 self._tell_deputy = stack.enter_context(running)
             threading.Thread(target=keep, name=f"triumvir-{self._kind}-keeper", daemon=True).start()
             stack.callback(is_over.set)

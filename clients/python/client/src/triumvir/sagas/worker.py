@@ -44,7 +44,7 @@ class Worker:
         self.size, self.is_stopping = size, False
         self.databases = {name: local.database(client, name, plan.is_async) for name in plan.databases.values()}
         self._client, self._plan, self._claims = client, plan, Claims(client, plan, name, lease)
-        self.keeper = Keeper(client, plan.kind, size, self._claims.lease, self._claims.needs_deputy)
+        self.keeper = Keeper(client, plan.kind, size, self._claims)
         self._was_accepted = False
         self._refusal: Exception | None = None
         self._warned = -math.inf
