@@ -2,7 +2,7 @@
 
 import asyncio
 import functools
-from contextlib import nullcontext
+from contextlib import asynccontextmanager, nullcontext
 
 import asyncpg
 import project  # noqa: F401
@@ -13,7 +13,7 @@ from django.core.handlers.base import BaseHandler
 from sqlalchemy.orm import Session, sessionmaker
 from test_sqlalchemy import Item, Order, engines  # noqa: F401
 
-from triumvir import AsyncTriumvir, NotPrepared, Triumvir
+from triumvir import AsyncTriumvir, NotPrepared, Triumvir, guarded
 from triumvir.django import AtomicRequests
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
@@ -80,6 +80,43 @@ def test_asyncpg_is_guarded_behind_the_proxy_of_a_tracer(shop):
     with pytest.raises(NotPrepared):
         asyncio.run(AsyncTriumvir().transact(work))
     assert shop.orders() == []
+
+
+@pytest.mark.parametrize("is_pooled", [True, False])
+def test_an_earlier_connection_of_asyncpg_writes_only_in_its_own_block(shop, is_pooled):
+    async def main():
+        async with asyncpg.create_pool(database="orders", min_size=1, max_size=1) as pool:
+            earlier = await (guarded(pool).acquire() if is_pooled else guarded(asyncpg.connect)(database="orders"))
+            try:
+                for write in (
+                    lambda _: earlier.executemany(command=STRAY[1], args=[()]),
+                    lambda _: earlier.copy_records_to_table("placed_orders", records=[(2, "book")]),
+                ):
+                    with pytest.raises(NotPrepared, match="would commit outside"):
+                        await AsyncTriumvir().transact(write)
+                async with AsyncTriumvir().begin() as transaction, transaction.at("orders", lent(earlier)):
+                    await earlier.execute(STRAY[1])
+            finally:
+                await (pool.release(earlier) if is_pooled else earlier.close())
+
+    @asynccontextmanager
+    async def lent(connection):
+        yield connection
+
+    asyncio.run(main())
+    assert shop.orders() == [1]
+
+
+def test_a_guarded_pool_does_not_take_a_row_for_a_connection():
+    class Row(asyncpg.Record):
+        def __getattr__(self, name):
+            return self[name]
+
+    async def main():
+        async with guarded(asyncpg.create_pool(database="orders", min_size=1, record_class=Row)) as pool:
+            return (await pool.fetchrow("select 1 as n")).n
+
+    assert asyncio.run(main()) == 1
 
 
 def test_atomic_requests_stop_the_start_without_the_method_that_they_replace(monkeypatch):

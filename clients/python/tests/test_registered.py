@@ -23,7 +23,7 @@ from interpreter import together
 from servers import IS_MYSQL, numbers
 from test_contract import Order, OutOfStock, every, having, is_session, registered
 
-from triumvir import Conflict, NotPrepared, Triumvir
+from triumvir import Conflict, NotPrepared, Refused, Triumvir
 from triumvir.drivers.snapshot import warned
 from triumvir.exchange import Cluster
 from triumvir.registered import held, independent, sources
@@ -172,6 +172,27 @@ def test_an_identity_that_is_old_denied_or_absent_stops_nothing(stack, monkeypat
     assert order.is_placed()
 
 
+@pytest.mark.skipif(IS_MYSQL, reason="the query needs no right there")
+@having(stacks.REGISTERED[:1])
+def test_without_the_right_to_the_identity_the_adapter_refuses_another_database(stack, monkeypatch):
+    def denied(cluster, participant, **options):
+        return replace((yield from usual(cluster, participant, **options)), query="SELECT rolname FROM pg_authid")
+
+    async def work(transaction):
+        for database, number in zip(servers.DATABASES, (order.number, order.second)):
+            async with stack.at(transaction, database) as connection:
+                await stack.write(connection, number)
+
+    order, usual = Order(stack), Cluster.check
+    monkeypatch.setattr(Cluster, "check", denied)
+    client = stack.new_client(databases=dict.fromkeys(servers.DATABASES, stack.pools["orders"]))
+    with pytest.raises(Refused):
+        stack.run(stack.transact(work, client))
+    [left] = [name for name in servers.prepared() if name.startswith("triumvir/stock/")]
+    servers.query("orders", f"rollback prepared '{left}'")
+    assert order.is_nowhere()
+
+
 @registered
 @pytest.mark.parametrize("failure", ["error", "statement"])
 def test_an_inner_transaction_is_a_savepoint(stack, failure):
@@ -302,7 +323,7 @@ def test_a_query_past_the_handle_is_refused(stack):
     Order(stack, separate).place()
 
 
-@having([stack for stack in stacks.REGISTERED + stacks.POOLS if not isinstance(stack, stacks.Asyncpg)])
+@having(stacks.REGISTERED + stacks.POOLS)
 def test_a_write_on_a_connection_from_before_is_refused(stack):
     async def program():
         async with stack.stray("orders") as earlier:

@@ -25,8 +25,9 @@ T = TypeVar("T")
 POOL_TIMEOUT = 2.0
 # The same, if it is retried, and the other one's name sorts earlier.
 BRIEF_TIMEOUT = 0.1
-# The methods of a pool that take a connection.
-TAKING = ("connection", "getconn", "acquire", "execute", "fetch", "copy_")
+# The methods of a pool that take a connection: for their caller, and for a statement.
+LENDING = ("connection", "getconn", "acquire")
+TAKING = (*LENDING, "execute", "fetch", "copy_")
 
 
 def guarded(pool: T) -> T:
@@ -44,10 +45,12 @@ class Guarded:
 
     def __getattr__(self, name: str) -> Any:
         value = getattr(self.__wrapped__, name)
-        return functools.partial(checked, value) if name.startswith(TAKING) and callable(value) else value
+        if not (name.startswith(TAKING) and callable(value)):
+            return value
+        return functools.partial(lend if name.startswith(LENDING) else checked, value)
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return checked(self.__wrapped__, *args, **kwargs)
+        return lend(self.__wrapped__, *args, **kwargs)
 
     def __enter__(self) -> Guarded:
         self.__wrapped__.__enter__()
@@ -70,7 +73,11 @@ class Guarded:
 
 def checked(method: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
     check_stray("a guarded pool", set())
-    return cast(T, watched(method(*args, **kwargs)))
+    return method(*args, **kwargs)
+
+
+def lend(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    return watched(checked(method, *args, **kwargs))
 
 
 def is_alchemy(source: Any) -> bool:
