@@ -195,7 +195,7 @@ class Client:
             with suppress(Error):
                 if state.phase == "committing":
                     state.phase = PHASES[(yield from self._abort(transaction, error))]
-                    if state.phase == "committed" and state.hooks and not state.step_millis:
+                    if state.phase == "committed" and (state.events or state.hooks) and not state.step_millis:
                         # The hooks need the results, and rows that are visible. Only this answer waits for those.
                         yield from self._cluster.commit(transaction, ABORT_PATIENCE)
         finally:

@@ -128,6 +128,8 @@ class State:
     lasting: str | None = None
     """Why the work must not be done again."""
     hooks: list[Callable[[], object]] = field(default_factory=list)
+    events: list[Callable[[], object]] = field(default_factory=list)
+    """They tell libraries about the commit, before the hooks."""
     endings: list[Callable[[], object]] = field(default_factory=list)
     """They are called before the hooks, whatever the outcome is."""
     fates: list[Fate] = field(default_factory=list)
@@ -144,7 +146,7 @@ class State:
 
     def due_hooks(self) -> list[Callable[[], object]]:
         """After the end, the list that has the next function to call."""
-        return self.endings or (self.hooks if self.phase == "committed" else [])
+        return self.endings or ((self.events or self.hooks) if self.phase == "committed" else [])
 
     def is_open_at(self, participant: str) -> bool:
         return f"the block at {participant}" in self.running

@@ -16,6 +16,7 @@ from ..steps import Steps, run
 from ..visit import Visit
 from . import identity, mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, first_value, level_of, override
+from .events import hold_back
 from .postgres import is_idle
 from .snapshot import Snapshot
 
@@ -82,6 +83,9 @@ class Alchemy(Branch):
 
     def prepare(self) -> Steps[None]:
         yield self.call(self.send_last)
+        if self.session:
+            # Its own `with` block may commit it next.
+            hold_back(self.session, self.visit.state, self.call)
 
     def roll_back(self) -> Steps[None]:
         yield self.call(self.reset)

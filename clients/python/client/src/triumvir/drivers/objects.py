@@ -9,6 +9,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import inspect
+from sqlalchemy.orm.attributes import set_committed_value
 
 from ..transaction import Fate
 
@@ -59,6 +60,14 @@ def values_of(instance: Any) -> dict[str, Any]:
     """Those of the columns and relationships that are loaded."""
     state = inspect(instance, raiseerr=False)
     return {key: copied(state.dict[key]) for key in keys_of(state) if key in state.dict}
+
+
+def reload(instance: Any, values: dict[str, Any]) -> None:
+    """Gives the attributes that have expired their values from `values_of`, without a query."""
+    state = inspect(instance)
+    for key in values.keys() - state.dict.keys():
+        is_keyed = isinstance(values[key], dict) and key in state.mapper.relationships
+        set_committed_value(instance, key, [*values[key].values()] if is_keyed else values[key])
 
 
 def restore(instance: Any, values: dict[str, Any]) -> bool:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
-import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -23,6 +22,8 @@ from ..context import Runner, check_stray, runner
 from ..drivers import objects
 from ..drivers.alchemy import KINDS, ROLLED_BACK
 from ..drivers.branch import CLOSED, COMMITTED, FAILED, first_value
+from ..drivers.events import hold_back
+from ..drivers.statements import may_write
 from ..steps import Steps, Wait, run
 from .block import BUSY, Block
 from .driver import Driver, needs_begin
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 OWN = {"triumvir": True, "no_parameters": True}
 INTERRUPTED = "a statement was interrupted, for example by a timeout, and SQLAlchemy then closes its connection"
 READING = ("SELECT", "SAVEPOINT", "RELEASE", "ROLLBACK")
-WRITE = re.compile(r"\s*(with\b.*?[()]\s*)?(insert|update|delete|replace|merge|truncate|call)\s", re.I | re.S)
 ELSEWHERE = (
     "the session has chosen another connection than that of its block, so this write would not be part of the "
     "transaction. Let its `get_bind` return `self.bind`, and give each database its own block"
@@ -192,11 +192,19 @@ def held_session(usual: type[Session]) -> type[HeldSession]:
     return made
 
 
+@event.listens_for(Session, "after_begin")
+def hold_events(session: Session, _: object, connection: Connection) -> None:
+    """For the session of a block, and for one that the application has bound to the connection of a block."""
+    if driver := driver_of(connection):
+        hold_back(session, driver.held.state, driver.call)
+
+
 def watch_other(session: HeldSession, transaction: Any, connection: Connection) -> None:
     """A session with its own `get_bind` may read elsewhere, for example from a standby server."""
+    is_mysql = KINDS.get(connection.dialect.name) == "mariadb"
 
     def check(_: object, __: object, text: str, *___: object) -> None:
-        if session.get_transaction() is transaction and WRITE.match(text):
+        if session.get_transaction() is transaction and may_write(text, is_mysql):
             session.driver.watch.refuse(ELSEWHERE)
 
     if not (transaction.parent or driver_of(connection)):
