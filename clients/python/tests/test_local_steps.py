@@ -1,5 +1,6 @@
 """Local steps, with PostgreSQL, MariaDB and MySQL. The long run, which sets TRIUMVIR_PROGRAMS, has all crashes."""
 
+import asyncio
 import itertools
 import os
 import re
@@ -11,6 +12,7 @@ import time
 import uuid
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import local_worker
 import psycopg
@@ -25,7 +27,8 @@ from servers import IS_MYSQL
 from stacks import done
 
 import triumvir.django
-from triumvir import NotPrepared, Refused, Triumvir
+from triumvir import AsyncTriumvir, Driver, NotPrepared, Refused, Triumvir
+from triumvir.drivers import standby
 from triumvir.testing import Fake
 
 DAY = 86_400_000
@@ -239,6 +242,110 @@ async def test_a_doubtful_commit_is_confirmed_and_leaves_no_trace(flow, monkeypa
     assert servers.query("stock", f"select count(*) from triumvir_step where kind = '{flow.kind}'") == [(3,)]
 
 
+def lose_first_answer(monkeypatch, error, *, commits=True):
+    def commit(self, session, steps):
+        monkeypatch.setattr(standby.Standby, "commit", usual)
+        if commits:
+            yield from steps
+        raise error
+
+    usual = standby.Standby.commit
+    monkeypatch.setattr(standby.Standby, "commit", commit)
+
+
+@pytest.mark.parametrize("commits", [True, False])
+@pytest.mark.parametrize("error", [OSError, asyncio.CancelledError])
+@using([THREADS, *ASYNC])
+async def test_the_hooks_of_a_commit_in_doubt_run_when_its_marker_is_found(flow, monkeypatch, error, commits):
+    """After a cancellation, only the next attempt finds it."""
+    lose_first_answer(monkeypatch, error)
+    if not commits:
+        lose_first_answer(monkeypatch, error, commits=False)
+    hooks = []
+    flow.local("a", lambda step, stock: step.on_commit(lambda: hooks.append(step.failures)), pause=0.001)
+    async with flow.working(1):
+        await flow.reaches(saga := await flow.start(), "done")
+    assert (written_locally(saga), hooks) == (["a"], [0 if commits else 1])
+
+
+@pytest.mark.skipif(IS_MYSQL, reason="only PostgreSQL warns")
+def test_a_driver_that_hides_warnings_is_refused_while_there_is_a_standby(monkeypatch):
+    def connect():
+        real = psycopg.connect(dbname="stock")
+        return SimpleNamespace(cursor=real.cursor, commit=real.commit, rollback=real.rollback, close=real.close)
+
+    order = Triumvir(databases={"stock": connect}).saga(uuid.uuid4().hex)
+
+    @order.local("stock", timeout=LONG, pause=0.05)
+    def a(step, stock):
+        stock.cursor().execute(insertion(step, "a"))
+
+    with order.working(1, lease=LONG):
+        with monkeypatch.context() as patch:
+            # The real setting is for the whole server.
+            query = standby.EXISTS["postgres"].replace("synchronous_standby_names", "port")
+            patch.setitem(standby.EXISTS, "postgres", query)
+            saga = order.start(1)
+            assert "the driver does not show" in servers.until(lambda: saga.describe().failed)[0].error
+            assert written_locally(saga) == []
+        assert saga.wait(LONG) == "done"
+    assert written_locally(saga) == ["a"]
+
+
+@pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL ends a wait that is cancelled")
+@pytest.mark.parametrize("waits_in", ["XA COMMIT", "XA PREPARE"])
+def test_a_cancelled_commit_keeps_its_connection_until_the_server_answers(waits_in, monkeypatch):
+    async def main():
+        class Slow(Driver):
+            has_waited = False
+
+            def __init__(self):
+                self.connection = pymysql.connect(**servers.PYMYSQL, database="stock")
+
+            async def execute(self, statement):
+                found = await THREADS.execute(self.connection, statement)
+                if waits_in in statement:
+                    self.has_waited = True
+                    self.caller.cancel()
+                    await answer.wait()
+                return found
+
+            def handle(self, block):
+                self.caller = asyncio.current_task()
+
+            def rollback(self):
+                self.connection.rollback()
+
+            def release(self, close):
+                self.connection.close()
+                if self.has_waited:
+                    released.set_result((answer.is_set(), close))
+
+        async def work(transaction):
+            async with transaction.at("stock"):
+                pass
+
+        answer, released = asyncio.Event(), asyncio.Future()
+        client = AsyncTriumvir(databases={"stock": Slow})
+        if waits_in == "XA PREPARE":
+            await asyncio.wait([asyncio.ensure_future(client.transact(work))])
+        else:
+            order = client.saga(uuid.uuid4().hex)
+
+            @order.local("stock", timeout=LONG, pause=0.001)
+            async def a(step, stock):
+                pass
+
+            async with order.working(1, lease=LONG):
+                assert await (await order.start(1)).wait(LONG) == "done"
+        answer.set()
+        assert await asyncio.wait_for(released, LONG) == (True, True)
+
+    monkeypatch.setattr("triumvir.steps.SHIELD_SECONDS", LONG)
+    asyncio.run(main())
+    assert servers.left_prepared() == []
+
+
 @pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL has no dirty reads")
 def test_a_marker_is_not_believed_before_its_commit():
     def connect():
@@ -427,6 +534,18 @@ async def test_a_thread_that_hangs_loses_its_locks(flow):
 
 
 if stacks.HAS_DJANGO:
+
+    def test_the_hooks_of_django_run_after_a_commit_in_doubt(monkeypatch):
+        lose_first_answer(monkeypatch, OSError)
+        hooks, order = [], triumvir.django.client().saga(uuid.uuid4().hex)
+
+        @order.local("stock", timeout=LONG)
+        def a(step, stock):
+            transaction.on_commit(lambda: hooks.append(1), using="stock")
+
+        with order.working(1, lease=LONG):
+            assert order.start(1).wait(LONG) == "done"
+        assert hooks == [1]
 
     @pytest.mark.parametrize(("world", "clean"), [(nullcontext, True), (nullcontext, False), (Fake, True)])
     def test_a_local_step_with_django(world, clean, monkeypatch):

@@ -26,7 +26,7 @@ Steps = Generator[Any, Any, T]
 SHIELD_SECONDS = 5.0
 
 # The event loop keeps only weak references to its tasks.
-_tasks: set[asyncio.Task[Any]] = set()
+_tasks: set[asyncio.Future[Any]] = set()
 
 
 class Step:
@@ -102,11 +102,15 @@ class Together(Step):
         raise_first(errors)
 
     async def wait(self) -> None:
-        tasks = [asyncio.ensure_future(run_async(steps)) for steps in self.all]
-        for task in tasks:
-            _tasks.add(task)
-            task.add_done_callback(_tasks.discard)
+        tasks = [spawn(run_async(steps)) for steps in self.all]
         raise_first(await asyncio.shield(asyncio.gather(*tasks, return_exceptions=True)))
+
+
+def spawn(work: Awaitable[T]) -> asyncio.Future[T]:
+    """Starts a task that may outlive its caller."""
+    _tasks.add(task := asyncio.ensure_future(work))
+    task.add_done_callback(_tasks.discard)
+    return task
 
 
 def raise_first(errors: Sequence[BaseException | None]) -> None:

@@ -105,9 +105,10 @@ class Django(Driver):
     def release(self, close: bool) -> None:
         self.watching.close()
         state = self.held.state
-        if state.local and (self.is_committed or (isinstance(self.held, LocalHeld) and self.held.is_visible)):
+        if state.local:
             # Caches must invalidate before the next step. But the report must not wait for the application's hooks.
             state.hooks.insert(0, hooks.take(self.wrapper))
+        if state.local and (self.is_committed or (isinstance(self.held, LocalHeld) and self.held.is_visible)):
             try:
                 self.end(close)
             except Exception as error:

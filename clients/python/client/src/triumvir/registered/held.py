@@ -20,6 +20,7 @@ from ..steps import SHIELD_SECONDS, Pause, Steps, Together, result_of
 from ..transaction import State
 from ..visit import Terms
 from .driver import Driver
+from .waiting import Waiting
 from .watch import Watch
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ class Held:
         self.driver: Driver | None = None
         self.kind: str | None = None
         self.sql = sql.Sql([], [], [])
-        self.watch = Watch(self)
+        self.watch, self.waiting = Watch(self), Waiting()
         self.blocks: list[Block] = []
         """Those that are open."""
         self.count = self.left = 0
@@ -111,7 +112,8 @@ class Held:
 
     def ask(self, statement: str) -> Steps[str | None]:
         assert self.driver
-        found = yield from result_of(self.driver.execute(statement))
+        returned = self.driver.execute(statement)
+        found = yield from result_of(self.waiting.shielded(statement, returned) if self.kind == "mariadb" else returned)
         return None if found is None else found.decode() if isinstance(found, bytes) else str(found)
 
     def driver_connection(self) -> Any:
@@ -204,6 +206,8 @@ class Held:
         # MariaDB lets others commit the branch only after its session has ended. A SET would outlast the branch.
         close = (self.must_close and is_prepared) or self.watch.has_changed_session
         self.is_reset = self.is_spent = True
+        if self.waiting.left:
+            return
         with suppress(Exception):
             if self.kind == "mariadb" and not is_prepared:
                 yield from self.roll_back_xa()
@@ -212,10 +216,13 @@ class Held:
             self.is_spent = close
 
     def give_back(self) -> Steps[None]:
-        driver, self.driver = self.driver, None
-        if driver:
+        def release(driver: Driver) -> Steps[None]:
             with suppress(Exception):
                 yield from result_of(driver.release(self.is_spent))
+
+        driver, self.driver = self.driver, None
+        if driver:
+            yield from self.waiting.then(release(driver))
 
     def roll_back_xa(self) -> Steps[None]:
         if not self.sql.rollback:

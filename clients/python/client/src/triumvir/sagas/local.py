@@ -24,6 +24,8 @@ log = logging.getLogger("triumvir")
 # The most batches of one sweep, and the pause after each, in which the steps have the pool.
 BATCHES_MAX = 1000
 BATCH_PAUSE = 0.02
+# For so many attempts at one database, a worker keeps the hooks. Another worker may have found their markers.
+IN_DOUBT_MAX = 1000
 
 
 def database(client: Client, name: str, is_async: bool) -> Database:
@@ -54,6 +56,7 @@ def perform(database: Database, attempt: Attempt, work: Callable[[Block], Any]) 
                     raise
     if marker.is_refused:
         raise Refused(marker.value)
+    attempt.work._state.endings += database.in_doubt.pop((attempt.claim["key"], marker.at_millis), [])
     attempt.found(marker.value)
 
 
@@ -71,10 +74,14 @@ def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any])
         yield from database.commit(state.held[database.name], attempt, Marker(False, attempt.marker))
     except BaseException:
         if state.phase != "committed":
-            state.phase = "aborted"
+            state.phase = "unknown" if state.phase == "committing" else "aborted"
             for fate in state.fates:
                 fate.is_rolled_back = True
         yield from abandon_all(state)
+        if state.phase == "unknown" and (hooks := state.events + state.hooks):
+            database.in_doubt[attempt.claim["key"], int(attempt.claim["local"]["at_millis"])] = hooks
+            if len(database.in_doubt) > IN_DOUBT_MAX:
+                database.in_doubt.popitem(last=False)
         raise
 
 

@@ -6,6 +6,7 @@ A driver's statements have no parameters. So all text that is not a checked word
 from __future__ import annotations
 
 import uuid
+from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
@@ -54,8 +55,8 @@ FIND = {
 }
 TEXT = {"postgres": "convert_from(decode('{}', 'hex'), 'UTF8')", "mariadb": "_utf8mb4 X'{}'"}
 CONTENT = {
-    "postgres": "concat(refused::int, encode(convert_to(value, 'UTF8'), 'hex'))",
-    "mariadb": "CONCAT(refused, HEX(value))",
+    "postgres": "concat_ws(',', at_millis, refused::int, encode(convert_to(value, 'UTF8'), 'hex'))",
+    "mariadb": "CONCAT_WS(',', at_millis, refused, HEX(value))",
 }
 IS_FRESH = {
     "postgres": "extract(epoch FROM clock_timestamp()) * 1000 < {} AND " + WAITS,
@@ -75,6 +76,8 @@ class Marker(NamedTuple):
     is_refused: bool
     value: str
     """The result as JSON, the result with a choice, or the reason of the refusal."""
+    at_millis: int = 0
+    """In one that was read: the time of the attempt that has written it."""
 
 
 @dataclass
@@ -90,6 +93,8 @@ class Database:
     table: str | None = None
     """Its full name, once it was seen."""
     standby: Standby = field(default_factory=Standby)
+    in_doubt: OrderedDict[tuple[str, int], list[Callable[[], object]]] = field(default_factory=OrderedDict)
+    """The hooks of the attempts whose COMMIT may have succeeded, by the key and the time in their marker."""
 
     def hold(self, terms: Terms) -> Held:
         held = LocalHeld(terms, self.source, self.connect)
@@ -126,7 +131,7 @@ class Database:
 
         def confirm() -> Steps[None]:
             # Behind a pooler, the same connection may lead to another server now.
-            if (yield from self._read(held, table, attempt)) != marker:
+            if (yield from self._read(held, table, attempt)) != marker._replace(at_millis=at):
                 raise Conflict(f"{self.name}: the database has lost the commit of this step")
 
         try:
@@ -182,7 +187,8 @@ class Database:
         if not found:
             return None
         yield from self._confirm(held, table, attempt)
-        return Marker(found[0] == "1", bytes.fromhex(found[1:]).decode())
+        at, refused, value = found.split(",")
+        return Marker(refused == "1", bytes.fromhex(value).decode(), int(at))
 
     def _confirm(self, held: LocalHeld, table: str, attempt: Attempt) -> Steps[None]:
         key = uuid.uuid4()
