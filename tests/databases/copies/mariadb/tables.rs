@@ -129,7 +129,6 @@ async fn the_tables_and_the_lock_keep_their_promises() -> anyhow::Result<()> {
 async fn rows_come_back(server: &Mariadb) -> anyhow::Result<()> {
     let name = format!("{:é<120}", "O'Brien\\ ");
     let mut copy = Copy::holder(server, &name).await?;
-    let mut other = Copy::holder(server, &name.replace('O', "o")).await?;
     let mut keys = vec![state("", 0), state("A", 1), state("a", 2), state("a ", 3)];
     keys.extend((0..4).map(|at| state(vec![0xf0 + at; 1024], 2 << 20)));
     let branches = (1..=1200).map(|at| branch(at, (at % 600 != 0).then_some(at)));
@@ -145,6 +144,8 @@ async fn rows_come_back(server: &Mariadb) -> anyhow::Result<()> {
         highest: Some(id(1200)),
     };
     ensure!(copy.load().await? == stored);
+    // It connects only now, because the server ends a copy's session that is idle for 20 seconds.
+    let mut other = Copy::holder(server, &name.replace('O', "o")).await?;
     ensure!(other.load().await? == Stored::default());
     let all = Wanted::These((1..=1300).map(id).collect());
     ensure!(copy.read(all).await? == changes.put_branches);
