@@ -11,6 +11,7 @@ from libraries import need
 from triumvir import Refused, Unavailable, Unknown, sending
 from triumvir.connections import Answer, NoAnswer
 from triumvir.exchange import Cluster
+from triumvir.sagas.requests import Requests
 from triumvir.steps import Pause, run, run_async
 from triumvir.transaction import Branches, State
 
@@ -54,6 +55,15 @@ def test_the_client_pauses_after_it_has_asked_all_replicas(monkeypatch):
         if isinstance(step, Pause):
             break
     assert replicas.asked() == "abc"
+
+
+def test_a_slow_cancel_is_not_sent_again(monkeypatch):
+    monkeypatch.setattr(sending, "HEDGE", 0)
+    replicas = Replicas(lambda _: None)
+    steps = Requests(replicas.cluster).cancel("cart/1")
+    while next(steps).seconds is not None:
+        pass
+    assert replicas.asked() == "a"
 
 
 def test_an_error_that_says_applied_is_no_refusal():

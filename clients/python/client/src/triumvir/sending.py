@@ -78,6 +78,8 @@ class Exchange:
     """For how long it asks the replica to hold back the answer."""
     timeout: float | None = None
     """For how long it awaits one replica's answer, in place of the usual time."""
+    may_overlap: bool = True
+    """Whether the next replica is asked, too, while one is slow."""
 
 
 class WrongAddress(NoAnswer):
@@ -140,7 +142,7 @@ class Sending:
         request = Request(
             replica, exchange.path or path, body, self.headers, exchange.method, exchange.timeout or timeout
         )
-        self.due = math.inf if call == "claim" else time.monotonic() + exchange.wait + HEDGE
+        self.due = time.monotonic() + exchange.wait + HEDGE if exchange.may_overlap and call != "claim" else math.inf
         wait = 0 if self.open or running_loop() else exchange.wait + HEDGE
         self.open[self.connections.start(request, wait)] = replica
 

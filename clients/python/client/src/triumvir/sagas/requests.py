@@ -42,7 +42,9 @@ class Requests:
         return self._change("POST", where, f"{{{fields}{start}{bound}}}")
 
     def cancel(self, name: str) -> Steps[Document]:
-        return self._change("POST", f"{path(name)}/cancel", "{}")
+        # A second one could undo the saga's successor.
+        where = f"{path(name)}/cancel"
+        return self._ask(Exchange("change", "", "{}", self._cluster.patience, path=where, may_overlap=False))
 
     def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
         where = path(name) + waiting(wait)
