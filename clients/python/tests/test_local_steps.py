@@ -468,8 +468,12 @@ async def test_an_old_attempt_neither_commits_nor_refuses(flow, triumvir_cluster
 
 
 @using([THREADS, *ASYNC])
-async def test_expired_markers_go_and_needed_ones_stay(flow, monkeypatch):
+@pytest.mark.parametrize("needs_row_log", [False, True] if IS_MYSQL else [False])
+async def test_expired_markers_go_and_needed_ones_stay(flow, monkeypatch, needs_row_log):
     monkeypatch.setattr("triumvir.sagas.markers.BATCH", 2)
+    if needs_row_log:
+        # The shared server has no binary log.
+        monkeypatch.setattr("triumvir.sagas.markers.READ_COMMITTED", "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1665")
     now, other = int(time.time() * 1000), uuid.uuid4().hex
     for kind, days in [*[(flow.kind, 8)] * 5, (flow.kind, 6), (other, 8)]:
         values = f"'{uuid.uuid4()}', '{kind}', {now - days * DAY}, 's', 'd{days}', false, 'null'"

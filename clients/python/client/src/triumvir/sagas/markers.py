@@ -68,6 +68,9 @@ DELETE = {
 }
 INSERT = "INSERT INTO {} (id, kind, at_millis, saga, step, refused, value) VALUES ({})"
 READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
+REPEATABLE_READ = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
+# With a binary log of statements, InnoDB refuses writes at READ COMMITTED with this error.
+NEEDS_ROW_LOG = 1665
 NOT_NULL = ("23502", 1048)
 TAKEN = "another attempt has written the marker of this step"
 
@@ -209,7 +212,14 @@ class Database:
         expired = f"kind = '{kind_of(attempt)}' AND at_millis < {int(attempt.claim['local']['expired_before_millis'])}"
         if not (yield from self._ask(attempt, lambda: f"SELECT 1 FROM {table} WHERE {expired} LIMIT 1")):
             return False
-        yield from self._change(attempt, [DELETE[self.kind].format(table=table, expired=expired, n=BATCH)])
+        delete = [DELETE[self.kind].format(table=table, expired=expired, n=BATCH)]
+        try:
+            # At this level, InnoDB locks no gaps, into which the steps insert.
+            yield from self._change(attempt, delete, READ_COMMITTED)
+        except Exception as error:
+            if NEEDS_ROW_LOG not in map(mysql_number, causes(error)):
+                raise
+            yield from self._change(attempt, delete)
         return True
 
     def _ask(self, attempt: Attempt, query: Callable[[], str]) -> Steps[str | None]:
@@ -225,15 +235,14 @@ class Database:
 
         return self._alone(attempt, ask)
 
-    def _change(self, attempt: Attempt, statements: list[str]) -> Steps[None]:
+    def _change(self, attempt: Attempt, statements: list[str], mysql_level: str = REPEATABLE_READ) -> Steps[None]:
         def change(held: LocalHeld) -> Steps[None]:
             yield from held.take()
             if self.kind == "postgres":
                 yield from held.send([sql.timeouts(held.visit), *statements, *held.postgres_commit()])
                 return
-            # At this level, InnoDB locks no gaps, into which the steps insert.
             with held.changing_session():
-                yield from held.send([READ_COMMITTED, *statements, "COMMIT"])
+                yield from held.send([mysql_level, *statements, "COMMIT"])
 
         return self._alone(attempt, change)
 

@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
+import dev.triumvir.servers.MariaDb;
 import dev.triumvir.servers.MySql;
 import dev.triumvir.xa.SagaStatus.State;
 import dev.triumvir.xa.internal.support.Log;
@@ -289,6 +290,11 @@ class LocalStepsTest extends SagaScenario {
     @Tag("long")
     void soDoTheyInMySql() throws Exception {
         createAndSweep(closing(MySql.start()));
+    }
+
+    @Test
+    void soDoTheyWithABinaryLogOfStatements() throws Exception {
+        createAndSweep(closing(MariaDb.start("--log-bin=log", "--sync-binlog=1", "--binlog-format=STATEMENT")));
     }
 
     private void createAndSweep(Database server) throws Exception {

@@ -23,6 +23,8 @@ import javax.sql.DataSource;
 public final class Markers {
     private static final Duration SWEEP_INTERVAL = Duration.ofMinutes(5);
     private static final int SWEEP_ROWS = 500;
+    /** With a binary log of statements, InnoDB refuses writes at READ COMMITTED with this error. */
+    private static final int NEEDS_ROW_LOG = 1665;
     /** For the statements that no transaction's timeout limits. */
     private static final int TIMEOUT_SECONDS = 30;
 
@@ -218,9 +220,20 @@ public final class Markers {
         }
 
         private int deleteSome(Connection connection) throws SQLException {
+            try {
+                // At a higher level, InnoDB locks the gaps into which steps insert.
+                return deleteAt(connection, Connection.TRANSACTION_READ_COMMITTED);
+            } catch (SQLException e) {
+                if (e.getErrorCode() != NEEDS_ROW_LOG) {
+                    throw e;
+                }
+                return deleteAt(connection, Connection.TRANSACTION_REPEATABLE_READ);
+            }
+        }
+
+        private int deleteAt(Connection connection, int level) throws SQLException {
             int isolation = connection.getTransactionIsolation();
-            // At a higher level, InnoDB would lock the gaps into which steps insert.
-            connection.setTransactionIsolation(Connection.TRANSACTION_READ_COMMITTED);
+            connection.setTransactionIsolation(level);
             try (PreparedStatement statement =
                     connection.prepareStatement(known.sql().delete().formatted(known.name(), SWEEP_ROWS))) {
                 statement.setQueryTimeout(TIMEOUT_SECONDS);
