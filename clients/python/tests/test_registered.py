@@ -174,7 +174,7 @@ def test_an_identity_that_is_old_denied_or_absent_stops_nothing(stack, monkeypat
 
 @pytest.mark.skipif(IS_MYSQL, reason="the query needs no right there")
 @having(stacks.REGISTERED[:1])
-def test_without_the_right_to_the_identity_the_adapter_refuses_another_database(stack, monkeypatch):
+def test_without_the_right_to_the_identity_the_adapter_refuses_another_database(stack, monkeypatch, caplog):
     def denied(cluster, participant, **options):
         return replace((yield from usual(cluster, participant, **options)), query="SELECT rolname FROM pg_authid")
 
@@ -185,12 +185,14 @@ def test_without_the_right_to_the_identity_the_adapter_refuses_another_database(
 
     order, usual = Order(stack), Cluster.check
     monkeypatch.setattr(Cluster, "check", denied)
+    monkeypatch.setattr("triumvir.drivers.identity.denied", set())
     client = stack.new_client(databases=dict.fromkeys(servers.DATABASES, stack.pools["orders"]))
     with pytest.raises(Refused):
         stack.run(stack.transact(work, client))
     [left] = [name for name in servers.prepared() if name.startswith("triumvir/stock/")]
     servers.query("orders", f"rollback prepared '{left}'")
     assert order.is_nowhere()
+    assert caplog.text.count("may not check that its connections lead to stock") == 1
 
 
 @registered

@@ -5,6 +5,7 @@ Work in any other database would stay prepared for ever.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,8 @@ from ..visit import Terms
 if TYPE_CHECKING:
     from .branch import Branch
 
+log = logging.getLogger("triumvir")
+
 Ask = Callable[[str], Steps[Any]]
 # The errors that say that a privilege is missing.
 DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
@@ -24,6 +27,8 @@ DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
 # The sessions that have passed, with their participants.
 passed: set[tuple[object, ...]] = set()
 PASSED_MAX = 10_000
+# The databases whose identity the user may not ask for.
+denied: set[Database] = set()
 
 
 def session_of(connection: Any) -> tuple[int, int] | None:
@@ -57,6 +62,10 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
     except Exception as error:
         if not is_denied(error):
             raise
+        # To refuse would break programs that never needed this right. The adapter votes NO for work that it lacks.
+        if database not in denied:
+            denied.add(database)
+            log.warning("this user may not check that its connections lead to %s. Grant the right: %s", name, error)
         found = database.identity
     if found != database.identity:
         # The database may have moved.
