@@ -537,6 +537,23 @@ async def test_a_thread_that_hangs_loses_its_locks(flow):
     assert written_locally(saga) == ["a"]
 
 
+@using([THREADS])
+async def test_only_some_threads_that_hang_in_a_database_are_replaced(flow, monkeypatch, caplog):
+    monkeypatch.setattr("triumvir.sagas.keeper.ABANDONED_IN_DATABASES", 1)
+    gate = threading.Event()
+
+    async def work(step, stock):
+        gate.wait(LONG)
+
+    flow.local("a", work, timeout=0.5)
+    try:
+        async with flow.working(1):
+            await flow.until(await flow.start(), lambda _: "keeps its slot, because 1 other" in caplog.text)
+    finally:
+        gate.set()
+        await flow.abandoned_runs_end()
+
+
 if stacks.HAS_DJANGO:
 
     def test_the_hooks_of_django_run_after_a_commit_in_doubt(monkeypatch):

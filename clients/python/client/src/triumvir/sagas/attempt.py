@@ -69,6 +69,9 @@ class Attempt:
         """Whether its commit or abort is still to come."""
         return self.state.phase == "open"
 
+    def uses_database(self) -> bool:
+        return self.database is not None or bool(self.state.visited or self.state.held)
+
     def call(self, *arguments: object) -> Any:
         if self.overdue:
             raise NotPrepared(self.overdue)

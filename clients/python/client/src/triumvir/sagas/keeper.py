@@ -30,6 +30,9 @@ TAKEN_BACK = "the cluster has taken the attempt back"
 RENEWED_MAX = 10_000
 # How many runs a worker abandons at most, for each of its slots.
 ABANDONED_PER_SLOT = 8
+# So many of them may have used a database, or one for each slot. While a primary waits for its standby server, each
+# keeps a session there.
+ABANDONED_IN_DATABASES = 16
 
 
 class Slot:
@@ -69,6 +72,7 @@ class Keeper:
         self.slots: list[Slot] = []
         self._client, self._kind, self._lease = client, kind, claims.lease
         self._abandoned_max = ABANDONED_PER_SLOT * size
+        self._in_databases_max = max(ABANDONED_IN_DATABASES, size)
         self._warned = -math.inf
         self._claims = claims
         self._tell_deputy: Callable[[], None] = lambda: None
@@ -141,14 +145,16 @@ class Keeper:
         is_new, slot.hanging = slot.hanging is not attempt, attempt
         if slot.is_abandoned:
             return
-        if sum(one.is_abandoned for one in [*self.slots]) < self._abandoned_max:
+        abandoned = [one.hanging for one in [*self.slots] if one.is_abandoned and one.hanging]
+        is_full = attempt.uses_database() and sum(map(Attempt.uses_database, abandoned)) >= self._in_databases_max
+        if len(abandoned) < self._abandoned_max and not is_full:
             add_slot()
             slot.is_abandoned = True
         elif is_new:
             log.error(
-                "%s keeps its slot, because %d other runs hang in this worker. Give their requests a timeout, and "
-                "restart the worker",
-                *(attempt, self._abandoned_max),
+                "%s keeps its slot, because %d other runs hang in this worker. Unless they wait for a database, give "
+                "their requests a timeout, and restart the worker",
+                *(attempt, len(abandoned)),
             )
 
     def _interrupt(self, slot: Slot, attempt: Attempt) -> None:
