@@ -27,6 +27,21 @@ if (isMysql) {
   });
 }
 
+if (!isMysql) {
+  test("a single client keeps the source of its read-only setting", async (test) => {
+    const name = "default_transaction_read_only";
+    for (const hasOwn of [false, true]) {
+      const single = new pg.Client({ database: "orders", options: hasOwn ? `-c ${name}=on` : undefined });
+      await single.connect();
+      test.after(() => single.end());
+      if (hasOwn) await single.query(`set ${name} = off`);
+      await triumvir.transact((t) => t.at("orders", single, (db) => db.query(insert(nextNumber()))));
+      const { rows } = await single.query("select setting, source from pg_settings where name = $1", [name]);
+      assert.deepEqual(rows, [{ setting: "off", source: hasOwn ? "session" : "default" }]);
+    }
+  });
+}
+
 test("a SET does not stay in the pool", async (test) => {
   const pool = onePool(test);
   const [set, show] = isMysql

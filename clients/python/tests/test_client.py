@@ -309,6 +309,26 @@ def test_a_connection_that_is_read_only_keeps_its_own_error(shop):
             connection.execute("insert into placed_orders values (1, 'book')")
 
 
+def test_the_block_around_a_read_only_one_is_not_blamed(shop):
+    with psycopg.connect(dbname="stock") as stock, psycopg.connect(dbname="orders") as orders:
+        orders.read_only = True
+        with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), triumvir.begin() as transaction:
+            with transaction.at("stock", stock), transaction.at("orders", orders):
+                orders.execute("insert into placed_orders values (1, 'book')")
+
+
+@pytest.mark.parametrize("has_own", [False, True])
+def test_a_session_keeps_the_source_of_its_read_only_setting(shop, has_own):
+    name = "default_transaction_read_only"
+    with psycopg.connect(dbname="orders", autocommit=True, options=f"-c {name}=on" * has_own) as connection:
+        if has_own:
+            connection.execute(f"set {name} = off")
+        with triumvir.begin() as transaction, transaction.at("orders", connection):
+            connection.execute("insert into placed_orders values (1, 'book')")
+        found = connection.execute("select setting, source from pg_settings where name = %s", [name]).fetchone()
+    assert found == ("off", "session" if has_own else "default")
+
+
 def test_a_local_cluster_leaves_nothing_prepared():
     with LocalCluster({"left": servers.url("postgres")}) as cluster:
         client = Triumvir(cluster.replicas)

@@ -169,11 +169,12 @@ export class Postgres extends Branch {
     // pg-native shows no number, so it may be behind one. Such a client has what a pool's has: the gate and the guard.
     const isDirect = `pg_backend_pid() = ${Number(Object(this.session.connection).processID) || 0}`;
     const isDue = `${isDirect} AND current_setting('${READ_ONLY}') = 'off'`;
-    const set = await this.ask(
-      `SELECT CASE WHEN ${isDue} THEN set_config('${READ_ONLY}', 'on', false) END WHERE ${IS_NEW}`,
-    );
+    // With NULL, `set_config` resets the setting, and returns the server's value.
+    const both = `concat_ws(',', set_config('${READ_ONLY}', NULL, false), set_config('${READ_ONLY}', 'on', false))`;
+    const set = await this.ask(`SELECT CASE WHEN ${isDue} THEN ${both} END WHERE ${IS_NEW}`);
     if (set === undefined) throw this.error(ALREADY_OPEN);
-    if (set) this.unfence = [`SET ${READ_ONLY} = off`];
+    // A session without a value of its own must follow the server's again, because an administrator may change that.
+    if (set) this.unfence = [`SET ${READ_ONLY} = ${set === "off,on" ? "DEFAULT" : "off"}`];
   }
 
   /** `identity` is a query to check on the way. */

@@ -27,9 +27,12 @@ BEGUN = 2
 # libpq's status of a transaction after an error.
 IN_ERROR = 3
 
-# The backends that were reached without a pooler. For them, the fence needs no query.
-direct: set[int] = set()
-DIRECT_MAX = 10_000
+# A session without a value of its own must follow the server's again, because an administrator may change that.
+# With NULL, `set_config` resets a setting.
+OWN = "triumvir.own_read_only"
+NOTE_OWN = f"set_config('{OWN}', nullif(current_setting('{READ_ONLY}'), set_config('{READ_ONLY}', NULL, false)), false)"
+FENCE = f"SELECT {NOTE_OWN}, set_config('{READ_ONLY}', 'on', false)"
+UNFENCE = f"SELECT set_config('{READ_ONLY}', nullif(current_setting('{OWN}', true), ''), false)"
 
 
 def is_idle(driver: Any) -> bool | None:
@@ -55,7 +58,7 @@ class Postgres(Branch):
         self.expect("postgres")
         self.sql = sql.postgres(visit)
         self.unfence: list[str] = []
-        self.has_begun = self.is_fenced = False
+        self.has_begun = self.is_fenced = self.was_sound = False
         self.snapshot = Snapshot(self, connection, self.ask, self.execute)
 
     def begin(self) -> Steps[None]:
@@ -70,12 +73,7 @@ class Postgres(Branch):
         self.has_started = True
         if was_idle is False and (yield from self.execute([sql.HAS_CHANGES])):
             self.visit.found_changes()
-        if self.unfence and (session := self.session())[1] == "on":
-            self.is_fenced = True
-            if len(direct) >= DIRECT_MAX:
-                direct.clear()
-            direct.add(session[0])
-            self.unfence = [f"SET {READ_ONLY} = off"]
+        self.is_fenced = bool(self.unfence) and self.session()[1] == "on"
         # Our backends for Django open the connection with our cursors, and see its end.
         if not (self.visit.is_managed and is_checking(getattr(self.connection, "cursor_factory", None))):
             self.intercept()
@@ -85,14 +83,15 @@ class Postgres(Branch):
         yield from self.finish([close, *self.unfence, *prepare]) if prepare else self.execute([close])
 
     def roll_back(self) -> Steps[None]:
+        self.was_sound = is_idle(self.connection) is False and not has_failed(self.connection)
         yield from self.finish(["ROLLBACK", *self.unfence])
 
     def commit(self) -> Steps[None]:
         yield from self.finish(["COMMIT"])
 
     def explain(self, error: BaseException) -> Steps[str | None]:
-        if self.unfence and sqlstate(error) == "25006" and not self.mistake:
-            # The fence, unless the connection is read-only anyway.
+        if self.unfence and sqlstate(error) == "25006" and not (self.mistake or self.was_sound):
+            # The fence, unless the connection is read-only anyway. If its transaction was sound, another has failed.
             with suppress(Exception):
                 if not (yield from self.is_read_only()):
                     return ROLLED_BACK
@@ -110,9 +109,9 @@ class Postgres(Branch):
         if before == "on":
             return []
         # Behind a pooler, the driver knows another number. There, a setting would stay behind for other clients.
-        statement = f"SELECT set_config('{READ_ONLY}', {{}}, false) WHERE pg_backend_pid() = {int(backend)}"
-        self.unfence = [statement.format("'off'" if before else "NULL")]
-        return [f"SET {READ_ONLY} = on" if backend in direct else statement.format("'on'"), "COMMIT AND CHAIN"]
+        if_direct = f" WHERE pg_backend_pid() = {int(backend)}"
+        self.unfence = [UNFENCE + if_direct]
+        return [FENCE + if_direct, "COMMIT AND CHAIN"]
 
     def session(self) -> tuple[int, str | None]:
         """The number of the backend, and whether it is read-only. PostgreSQL 13 does not report that."""

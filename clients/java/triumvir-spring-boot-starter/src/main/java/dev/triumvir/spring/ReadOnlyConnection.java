@@ -5,6 +5,8 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
 
 /**
  * A connection while it must not write. Where it can, the server refuses writes, since a query can call a function that
@@ -15,8 +17,9 @@ import java.sql.Statement;
  */
 record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Restore restore) {
     private static final String IN_A_TRANSACTION = "25001";
-    private static final String POSTGRES_ON =
-            "show default_transaction_read_only; set transaction read only; set default_transaction_read_only = on";
+    private static final String POSTGRES_ON = """
+            show default_transaction_read_only; reset default_transaction_read_only; show default_transaction_read_only;
+            set transaction read only; set default_transaction_read_only = on""";
     private static final String POSTGRES_BACK = "set default_transaction_read_only = ";
 
     interface Restore {
@@ -45,7 +48,7 @@ record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Rest
         };
         String before;
         try {
-            before = value(connection, POSTGRES_ON, 1);
+            before = switchOn(connection, POSTGRES_ON);
         } catch (SQLException e) {
             settings.run();
             throw e;
@@ -58,7 +61,7 @@ record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Rest
 
     /** The end of a savepoint makes its transaction writable again. */
     private static ReadOnlyConnection inPostgresSavepoint(Connection connection) throws SQLException {
-        String before = value(connection, "savepoint triumvir; " + POSTGRES_ON, 1);
+        String before = switchOn(connection, "savepoint triumvir; " + POSTGRES_ON);
         return new ReadOnlyConnection(true, false, () -> {
             // The second follows a failed query. Both fail if the application's SQL has ended the transaction.
             if (!succeeds(connection, POSTGRES_BACK + before + "; release triumvir")
@@ -66,6 +69,12 @@ record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Rest
                 endInPostgres(connection, before);
             }
         });
+    }
+
+    /** Returns the value to go back to. A session without one of its own must go on following the server's. */
+    private static String switchOn(Connection connection, String sql) throws SQLException {
+        List<String> shown = values(connection, sql, 1);
+        return shown.get(0).equals(shown.get(1)) ? "default" : shown.get(0);
     }
 
     private static void endInPostgres(Connection connection, String before) throws SQLException {
@@ -78,7 +87,7 @@ record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Rest
 
     private static ReadOnlyConnection inMySql(Connection connection) throws SQLException {
         String query = "show session variables where variable_name in ('transaction_read_only', 'tx_read_only')";
-        if (value(connection, query, 2).equals("ON")) {
+        if (values(connection, query, 2).contains("ON")) {
             return new ReadOnlyConnection(true, false, () -> {});
         }
         boolean autoCommit = connection.getAutoCommit();
@@ -122,17 +131,21 @@ record ReadOnlyConnection(boolean isEnforced, boolean endsLocalTransaction, Rest
         return new ReadOnlyConnection(false, false, () -> {});
     }
 
-    /** From the first row of the first statement that has rows. */
-    private static String value(Connection connection, String sql, int column) throws SQLException {
+    /** From the first row of each statement that has rows. */
+    private static List<String> values(Connection connection, String sql, int column) throws SQLException {
+        List<String> found = new ArrayList<>();
         try (Statement statement = connection.createStatement()) {
-            if (!statement.execute(sql)) {
-                statement.getMoreResults();
-            }
-            try (ResultSet rows = statement.getResultSet()) {
-                rows.next();
-                return rows.getString(column);
+            boolean hasRows = statement.execute(sql);
+            while (hasRows || statement.getUpdateCount() != -1) {
+                if (hasRows) {
+                    ResultSet rows = statement.getResultSet();
+                    rows.next();
+                    found.add(rows.getString(column));
+                }
+                hasRows = statement.getMoreResults();
             }
         }
+        return found;
     }
 
     private static boolean succeeds(Connection connection, String sql) {
