@@ -208,3 +208,16 @@ func TestMarkersWithABinaryLogOfStatements(t *testing.T) {
 		})
 	})
 }
+
+func TestAConnectionToAReadOnlyServerDoesNotStayInThePool(t *testing.T) {
+	orders, config := ordersWith(t, libraries.All[0], dsn("orders"))
+	session := either("select pg_backend_pid()", "select connection_id()")
+	var before, after string
+	ok(t, orders.Ask(t.Context(), session, &before))
+	err := must(triumvir.New(config)).Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+		// The server is shared, so only this statement gets its error.
+		return orders.Exec(ctx, either("do $$begin raise sqlstate '25006'; end$$", "signal sqlstate 'HY000' set mysql_errno = 1290"))
+	})
+	ok(t, orders.Ask(t.Context(), session, &after))
+	equal(t, err != nil && after != before, true)
+}

@@ -42,6 +42,18 @@ if (!isMysql) {
   });
 }
 
+test("a connection to a read-only server does not stay in the pool", async (test) => {
+  const pool = onePool(test);
+  // The server is shared, so only this statement gets its error.
+  const [write, session] = isMysql
+    ? ["signal sqlstate 'HY000' set mysql_errno = 1290", "select connection_id()"]
+    : ["do $$begin raise sqlstate '25006'; end$$", "select pg_backend_pid()"];
+  const before = await plain.value(pool.query(session));
+  const failed = triumvir.transact((t) => t.at("orders", pool, (db) => db.query(write)));
+  await assert.rejects(failed, isMysql ? { errno: 1290 } : { code: "25006" });
+  assert.notEqual(await plain.value(pool.query(session)), before);
+});
+
 test("a SET does not stay in the pool", async (test) => {
   const pool = onePool(test);
   const [set, show] = isMysql

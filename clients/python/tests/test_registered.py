@@ -504,6 +504,16 @@ def test_a_setting_does_not_survive_in_the_pool(stack):
     assert stack.run(zone()) not in ("+03:00", "Asia/Tokyo")
 
 
+def test_a_connection_to_a_read_only_server_is_closed(triumvir_cluster):
+    # The server is shared, so only this statement gets its error.
+    write = "signal sqlstate 'HY000' set mysql_errno = 1290" if IS_MYSQL else "do $$begin raise sqlstate '25006'; end$$"
+    orders = servers.connect("orders")
+    client = Triumvir(databases={"orders": lambda: nullcontext(orders)})
+    with pytest.raises(orders.Error), client.begin() as transaction, transaction.at("orders") as handle:
+        handle.cursor().execute(write)
+    assert not orders.open if IS_MYSQL else orders.closed
+
+
 @having(stacks.REGISTERED[:2])
 def test_a_lender_ends_in_the_thread_or_task_that_has_entered_it(stack):
     @contextmanager

@@ -71,7 +71,8 @@ type Branch struct {
 	snapshot
 	conn           Conn
 	marker         *Marker
-	key            any  // of the connection
+	key            any // of the connection
+	wasReadOnly    atomic.Bool
 	isChanged      bool // whether the application has changed a setting of the session
 	hasEnded       bool // see FoundEnded
 	mistake        atomic.Pointer[error]
@@ -167,8 +168,8 @@ func (b *Branch) Close(ctx context.Context) {
 }
 
 func (b *Branch) release(keep bool) {
-	// The pool's next user must not get the application's settings.
-	if keep = keep && (b.IsOwn || !b.isChanged); !keep {
+	// The pool's next user must get neither the application's settings, nor what may be the former primary.
+	if keep = keep && (b.IsOwn || !(b.isChanged || b.wasReadOnly.Load())); !keep {
 		b.Database.forget(b.key)
 	}
 	b.conn.Release(keep)
@@ -284,6 +285,9 @@ func (b *Branch) wrongDriver() error {
 func (b *Branch) explain(err error) error {
 	if err == nil || errors.Is(err, ErrNotPrepared) {
 		return err
+	}
+	if isReadOnly(err) {
+		b.wasReadOnly.Store(true)
 	}
 	var mistake string
 	switch state, number, text := sqlState(err), mysqlNumber(err), err.Error(); {

@@ -56,10 +56,13 @@ const (
 	myNoTable     = 1146
 	myLockTimeout = 1205
 	myDeadlock    = 1213
+	myReadOnly    = 1290
 	myWrongState  = 1399
 	myOutside     = 1400
 	myInProgress  = 1568
 	myNeedsRowLog = 1665
+	myReadOnlyTxn = 1792
+	myReplica     = 1836
 )
 
 var (
@@ -135,4 +138,9 @@ func has(err error, matches func(error) bool) bool {
 		return slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return has(err, matches) })
 	}
 	return err != nil && (matches(err) || has(errors.Unwrap(err), matches))
+}
+
+func isReadOnly(err error) bool {
+	number := mysqlNumber(err)
+	return sqlState(err) == "25006" || number == myReadOnly || number == myReadOnlyTxn || number == myReplica
 }

@@ -18,6 +18,7 @@ import type { Statement } from "./statements";
 
 // The library gets this in place of a result, so that it rolls back.
 const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
+const READ_ONLY = /^(25006|1290|1792|1836)$/;
 
 export abstract class Branch {
   readonly gate = new BranchGate(this);
@@ -41,6 +42,7 @@ export abstract class Branch {
   /** Settles the driver's `work`. */
   private readonly held = deferred<void>();
   private isReleased = false;
+  private mayBeFormerPrimary = false;
   private hasLibraryLeft = false;
   private hasEnded = false;
   private abandoned?: Promise<void>;
@@ -158,7 +160,8 @@ export abstract class Branch {
       if (!this.session) this.isReleased = true;
       if (!this.isReleased) {
         const rolledBack = () => this.gate.idle().then(() => this.rollBack());
-        await this.release(!isHopeless && (await briefly(rolledBack())) === true, false);
+        const isClean = !isHopeless && (await briefly(rolledBack())) === true;
+        await this.release(isClean && !this.mayBeFormerPrimary, false);
       }
       // Without `close`, the connection goes back only when its statement has ended.
       if (this.session?.close ? !this.lingering : !isHopeless) await this.conclude(false);
@@ -189,12 +192,19 @@ export abstract class Branch {
       if (this.isReleased && this.session.close) throw this.error(LATE);
       return value === undefined ? undefined : String(value ?? "");
     } catch (error) {
-      noteErrorOfBlock(error);
+      this.noteError(error);
       const mistake = this.explain(error, serverCode(error));
       throw mistake ? this.error(mistake, error) : (this.gate.lost ?? error);
     } finally {
       this.asking--;
     }
+  }
+
+  /** A pool must not keep a connection to a read-only server, because a new one may reach the new primary. */
+  noteError(error: unknown): void {
+    noteErrorOfBlock(error);
+    const isPooled = this.source.lender ? !this.source.lender.isSingle : this.visit.isRegistered;
+    if (isPooled && READ_ONLY.test(serverCode(error) ?? "")) this.mayBeFormerPrimary = true;
   }
 
   /** As `ask`, for a wait that cannot be cancelled. Until it ends, the connection keeps its place in the pool. */

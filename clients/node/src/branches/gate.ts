@@ -132,7 +132,7 @@ export class BranchGate implements Gate {
   /** Sees the error of one of the application's statements. Returns the error that it gets. */
   observe(error: unknown, sql?: string, at = this.clock): unknown {
     const { branch } = this;
-    noteErrorOfBlock(error);
+    branch.noteError(error);
     if (branch.visit.isRegistered) noteRefusedLock(error, sql);
     const code = serverCode(error);
     if (!code) this.failure ??= { text: mistakes.DRIVER_FAILED, cause: error, at };

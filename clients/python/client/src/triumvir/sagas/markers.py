@@ -253,6 +253,9 @@ class Database:
         assert isinstance(held, LocalHeld)
         try:
             return (yield from work(held))
+        except Exception as error:
+            state.database_errors.append(error)
+            raise
         finally:
             yield from held.let_go()
 
