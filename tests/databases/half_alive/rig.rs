@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use triumvir_client::{CommitError, Committed, StatusResponse, TxnId, draw_txn, put, sql};
 use triumvir_testkit::{Entrance, Mariadb, Postgres, ProcessName, Relay};
-use triumvir_tests::{Setup, System, orders, replicas, wait};
+use triumvir_tests::{DEADLINE, Setup, System, orders, replicas, wait};
 
 pub(crate) const PASSWORD: &str = "open-sesame";
 /// Between two orders of a series.
@@ -321,8 +321,8 @@ impl Rig {
 
     /// Makes orders until one commits.
     pub(crate) async fn wait_commit(&mut self) -> anyhow::Result<()> {
-        let mut last = String::new();
-        for _ in 0..300 {
+        let (mut last, began) = (String::new(), Instant::now());
+        while began.elapsed() < 2 * DEADLINE {
             self.begin_order();
             let (txn, told) = self.begun.pop().context("no order")?;
             self.told.push((txn, told.await?));
