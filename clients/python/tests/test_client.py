@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 
 import psycopg
@@ -323,7 +323,7 @@ def test_a_session_keeps_the_source_of_its_read_only_setting(shop, has_own):
     with psycopg.connect(dbname="orders", autocommit=True, options=f"-c {name}=on" * has_own) as connection:
         if has_own:
             connection.execute(f"set {name} = off")
-        with triumvir.begin() as transaction, transaction.at("orders", connection):
+        with triumvir.begin() as transaction, transaction.at("orders", nullcontext(connection)):
             connection.execute("insert into placed_orders values (1, 'book')")
         found = connection.execute("select setting, source from pg_settings where name = %s", [name]).fetchone()
     assert found == ("off", "session" if has_own else "default")

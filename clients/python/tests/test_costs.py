@@ -17,7 +17,7 @@ IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"
 # By server, and by whether the database is registered. What a driver sends by itself, such as BEGIN, is left out.
 EXPECTED = {
     ("postgres", True): ["DECLARE; SELECT", "insert", "CLOSE; PREPARE"],
-    ("postgres", False): ["SET; COMMIT; DECLARE; SELECT", "insert", "CLOSE; SET; PREPARE"],
+    ("postgres", False): ["SELECT; COMMIT; DECLARE; SELECT", "insert", "CLOSE; SELECT; PREPARE"],
     ("mysql", True): [*IN_MYSQL, "rollback"],
     ("mysql", False): IN_MYSQL,
     ("mariadb", True): ["connect", "SELECT", "ROLLBACK", "SET", "XA START", "insert", COMPOUND],
