@@ -91,7 +91,7 @@ class Postgres(Branch):
 
     def explain(self, error: BaseException) -> Steps[str | None]:
         if self.unfence and sqlstate(error) == "25006" and not (self.mistake or self.was_sound):
-            # The fence, unless the connection is read-only anyway. If its transaction was sound, another has failed.
+            # This connection has failed, and not that of an inner block. Unless it is read-only, that was the fence.
             with suppress(Exception):
                 if not (yield from self.is_read_only()):
                     return ROLLED_BACK

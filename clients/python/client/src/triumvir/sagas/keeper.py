@@ -30,8 +30,8 @@ TAKEN_BACK = "the cluster has taken the attempt back"
 RENEWED_MAX = 10_000
 # How many runs a worker abandons at most, for each of its slots.
 ABANDONED_PER_SLOT = 8
-# So many of them may have used a database, or one for each slot. While a primary waits for its standby server, each
-# keeps a session there.
+# The limit for abandoned runs that have used a database, unless the worker has more slots than this. While a primary
+# waits for its standby server, each of them keeps a session there.
 ABANDONED_IN_DATABASES = 16
 
 
