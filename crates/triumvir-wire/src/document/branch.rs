@@ -10,10 +10,28 @@ use super::prepared;
 /// The format id of all our XA transactions.
 pub const XA_FORMAT: i64 = 1_414_943_281;
 
-/// Returns the identity of a PostgreSQL database. A standby server has the same one.
+/// The query that returns `identity` in that PostgreSQL database. A standby server has the same one.
+///
+/// For a user who may not read the server's identifier, a database of the same name passes if it has the session or the
+/// journal of an adapter. PostgreSQL checks the right to call a function even in a branch of CASE that it does not take.
+/// So each branch is a text for `ts_stat`, which runs a query, and needs no optional library of the server.
 #[doc(hidden)]
-pub const POSTGRES_IDENTITY: &str = "SELECT 'the database ' || pg_catalog.current_database() || ' of the server ' \
-     || (SELECT system_identifier FROM pg_catalog.pg_control_system())";
+#[must_use]
+pub fn postgres_identity_query(identity: &str) -> String {
+    let system = identity.rsplit(' ').next().and_then(|it| it.parse().ok());
+    let system: u64 = system.unwrap_or_default();
+    format!(
+        "SELECT 'the database ' || pg_catalog.current_database() || COALESCE((\
+         SELECT ' of the server ' || word FROM pg_catalog.ts_stat(CASE \
+         WHEN pg_catalog.has_function_privilege('pg_catalog.pg_control_system()', 'execute') \
+         THEN 'SELECT system_identifier::text::tsvector FROM pg_catalog.pg_control_system()' \
+         WHEN EXISTS (SELECT FROM pg_catalog.pg_class WHERE relname = 'triumvir_journal') \
+         THEN 'SELECT {system}::text::tsvector' \
+         ELSE 'SELECT {system}::text::tsvector FROM pg_catalog.pg_stat_activity \
+         WHERE datname = current_database() AND starts_with(application_name, ''triumvir/'')' \
+         END)), ' without a connected adapter')"
+    )
+}
 
 /// Returns the identity of a database in MariaDB or MySQL. The adapter has put a random id into the comment of its table.
 #[doc(hidden)]
@@ -21,7 +39,7 @@ pub const MYSQL_IDENTITY: &str = "SELECT CONCAT('the database ', LOWER(DATABASE(
      SELECT CONCAT('the mark ', table_comment) FROM information_schema.tables \
      WHERE table_schema = DATABASE() AND table_name = 'triumvir_branch'), 'no table triumvir_branch'))";
 
-/// What [`POSTGRES_IDENTITY`] returns.
+/// What [`postgres_identity_query`] returns.
 #[doc(hidden)]
 #[must_use]
 pub fn postgres_identity(database: &str, system: u64) -> String {

@@ -57,7 +57,7 @@ pub(super) struct Participant {
 /// How an application finds out whether its connection leads to a participant's database.
 #[derive(Serialize)]
 pub(super) struct Identity {
-    pub(super) query: &'static str,
+    pub(super) query: String,
     /// What the query returns there.
     pub(super) value: String,
 }

@@ -146,11 +146,9 @@ fn branch_at(
                 false => ("", json!(true)),
             };
             let prepare = prepared::statement(&name, txn, piece);
-            let (branch, query) = (
-                Branch::postgres(&name, txn, piece),
-                branch::POSTGRES_IDENTITY,
-            );
-            (Some(prepare), branch, Some(pieces), Some(query))
+            let query = identity.as_deref().map(branch::postgres_identity_query);
+            let branch = Branch::postgres(&name, txn, piece);
+            (Some(prepare), branch, Some(pieces), query)
         }
         "mariadb" => {
             let branch = Branch::mysql_with(&name, txn, commit_follows);
@@ -158,7 +156,7 @@ fn branch_at(
                 None,
                 branch,
                 Some(json!(true)),
-                Some(branch::MYSQL_IDENTITY),
+                Some(branch::MYSQL_IDENTITY.to_owned()),
             )
         }
         _ => (Some(own), Branch::default(), None, None),
