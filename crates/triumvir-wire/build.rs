@@ -1,4 +1,4 @@
-//! Compiles every file under `proto/triumvir/v1` with protox, so that no `protoc` is needed.
+//! Compiles every file under `proto/triumvir` with protox, so that no `protoc` is needed.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .map(|entry| entry.map(|entry| entry.path()))
         .collect::<Result<_, _>>()?;
     files.sort();
-    println!("cargo::rerun-if-changed={}", root.display());
+    println!(
+        "cargo::rerun-if-changed={}",
+        root.join("triumvir").display()
+    );
+
+    // No process of ours serves this one, so it is not among the descriptors.
+    let participant = protox::compile(["triumvir/participant/v1/participant.proto"], [root])?;
+    tonic_prost_build::configure().compile_fds(participant)?;
 
     let descriptors = protox::compile(&files, [root])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);

@@ -18,6 +18,7 @@ const EVERYBODY: &[Role] = &Role::ALL;
 const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Transactions/CommitMany", &[Client, Operator]),
     ("/triumvir.v1.Transactions/Commit", &[Client, Operator]),
+    ("/triumvir.v1.Branches/Begin", &[Client, Operator]),
     // A viewer not with `decide`.
     ("/triumvir.v1.Transactions/Outcome", &[Client, Operator, Participant, Viewer]),
     ("/triumvir.v1.Transactions/Describe", &[Client, Operator, Participant, Viewer]),

@@ -38,5 +38,12 @@ pub mod v1 {
     pub use crate::bounded::{CommitFrame, CommitRequest};
 }
 
+/// The generated code of the service that users implement.
+#[doc(hidden)]
+pub mod participant {
+    #![allow(missing_docs, unreachable_pub, clippy::all, clippy::too_many_lines)]
+    tonic::include_proto!("triumvir.participant.v1");
+}
+
 /// The compiled descriptors of every service, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -22,6 +22,7 @@ use triumvir_wire::{Code, Failure, MemoryBudget, limits, v1};
 use self::copies::Copies;
 use self::journals::Journals;
 use crate::state::input::{Hello, Opened, QueuedFrame, SessionRefused};
+use crate::state::trace_parent::TraceParent;
 use crate::state::view::Directory;
 
 type Frames = mpsc::Sender<QueuedFrame>;
@@ -78,6 +79,8 @@ pub(super) struct Outgoing {
     /// With can-commit: the URI in the client's certificate, if it names the participants that the client may
     /// use.
     pub(super) client: Option<Arc<str>>,
+    /// With can-commit: the client's span.
+    pub(super) trace: Option<TraceParent>,
 }
 
 impl From<(TxnId, Digest, Request)> for Outgoing {
@@ -89,6 +92,7 @@ impl From<(TxnId, Digest, Request)> for Outgoing {
             awaited: false,
             urgent: false,
             client: None,
+            trace: None,
         }
     }
 }

@@ -27,6 +27,12 @@ impl TraceParent {
     }
 }
 
+impl std::fmt::Display for TraceParent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "00-{:032x}-{:016x}-01", self.trace, self.span)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

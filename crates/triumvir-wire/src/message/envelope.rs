@@ -18,6 +18,7 @@ impl From<(TxnId, Digest, Request)> for v1::CoordinatorMessage {
             awaited: false,
             urgent: false,
             client: String::new(),
+            trace_parent: String::new(),
         }
     }
 }

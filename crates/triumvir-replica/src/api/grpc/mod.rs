@@ -5,6 +5,7 @@ mod access;
 mod answer;
 mod attendance;
 mod backup;
+mod branches;
 mod cluster;
 mod commit;
 mod commit_many;

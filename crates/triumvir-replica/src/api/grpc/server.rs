@@ -14,6 +14,7 @@ use triumvir_replication::ReplicationService;
 use triumvir_transport::{Listener, Permissions, Protocol};
 use triumvir_wire::status::add_oversize_code;
 use triumvir_wire::v1::access_server::AccessServer;
+use triumvir_wire::v1::branches_server::BranchesServer;
 use triumvir_wire::v1::cluster_server::ClusterServer;
 use triumvir_wire::v1::copies_server::CopiesServer;
 use triumvir_wire::v1::journals_server::JournalsServer;
@@ -33,6 +34,7 @@ use super::participants::ParticipantsService;
 use super::relay::Relay;
 use super::transactions::TransactionsService;
 use crate::ReplicaError;
+use crate::api::begin::Beginner;
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -70,6 +72,7 @@ pub(crate) fn serve(
     let participants = ParticipantsServer::new(ParticipantsService::new(shared.clone()))
         .max_decoding_message_size(limits::FRAME_BYTES_MAX)
         .max_encoding_message_size(limits::FRAME_BYTES_MAX);
+    let branches = BranchesServer::new(Beginner::new(shared.clone()));
     let copies = CopiesServer::new(CopiesService::new(shared.clone()));
     let journals = JournalsServer::new(JournalsService::new(shared.clone()));
     let cluster = ClusterServer::new(ClusterService::new(shared.clone()));
@@ -97,6 +100,7 @@ pub(crate) fn serve(
             .add_service(health_service)
             .add_service(reflection)
             .add_service(transactions)
+            .add_service(branches)
             .add_service(outside)
             .add_service(sagas)
             .add_service(participants)

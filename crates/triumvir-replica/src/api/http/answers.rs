@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
-use triumvir_wire::document::branch::Branch;
 use triumvir_wire::sagas::AttemptView;
 use triumvir_wire::{Code, Failure, ids, message, v1};
 
@@ -25,43 +24,6 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
-/// A new transaction id, and how to use it at each participant.
-#[derive(Serialize)]
-pub(super) struct Begun {
-    pub(super) id: String,
-    pub(super) participants: Vec<Participant>,
-    /// Whether the answering replica leads. If not, a client can save time by asking another one.
-    pub(super) leader: bool,
-    /// The id of the cluster, once it has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) cluster: Option<String>,
-}
-
-/// How an application prepares its own transaction at a participant.
-#[derive(Serialize)]
-pub(super) struct Participant {
-    pub(super) name: String,
-    pub(super) kind: String,
-    /// One SQL statement that prepares a transaction without a guard. `None` if there is no such statement.
-    pub(super) prepare: Option<String>,
-    /// No statements if the application sends its operations in the commit request instead.
-    #[serde(flatten)]
-    pub(super) branch: Branch,
-    /// The part of the commit request for work that was prepared with these statements.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) part: Option<serde_json::Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) identity: Option<Identity>,
-}
-
-/// How an application finds out whether its connection leads to a participant's database.
-#[derive(Serialize)]
-pub(super) struct Identity {
-    pub(super) query: String,
-    /// What the query returns there.
-    pub(super) value: String,
-}
-
 /// A committed transaction.
 #[derive(Serialize)]
 pub(super) struct Committed {
@@ -74,7 +36,7 @@ pub(super) struct Committed {
     /// The next attempt of a saga's worker.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<AttemptView>,
-    /// As in [`Begun`].
+    /// Whether the answering replica leads.
     leader: bool,
 }
 

@@ -74,6 +74,7 @@ impl Session {
                 awaited: outgoing.awaited,
                 urgent: outgoing.urgent,
                 client: client.to_owned(),
+                trace_parent: outgoing.trace.map(|it| it.to_string()).unwrap_or_default(),
                 ..(outgoing.txn, outgoing.digest, outgoing.request).into()
             });
         }

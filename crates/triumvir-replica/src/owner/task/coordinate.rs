@@ -14,6 +14,7 @@ use crate::observe::trace::Decided;
 use crate::owner::role::Role;
 use crate::owner::sessions::Outgoing;
 use crate::state::input::Input;
+use crate::state::trace_parent::TraceParent;
 
 impl Owner {
     /// Calls the coordinator with `act` if this replica leads, and carries out its outputs.
@@ -31,6 +32,11 @@ impl Owner {
 
     /// Carries out the coordinator's outputs.
     pub(super) fn carry_out(&mut self, out: CoordinatorOutputs) {
+        self.carry_out_traced(out, None);
+    }
+
+    /// The same for the outputs of a commit request. Its participants learn the client's span.
+    pub(super) fn carry_out_traced(&mut self, out: CoordinatorOutputs, trace: Option<TraceParent>) {
         #[cfg(feature = "failpoints")]
         let out = {
             let mut out = out;
@@ -66,6 +72,7 @@ impl Owner {
                 awaited,
                 urgent: commits && self.decisions.sagas().is_bound(txn),
                 client,
+                trace: trace.filter(|_| matches!(request, Request::CanCommit { .. })),
                 ..(txn, digest, request).into()
             };
             self.sessions.send(to, outgoing);

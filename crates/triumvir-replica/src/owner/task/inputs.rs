@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use triumvir_protocol::{
-    Horizon, ParticipantId, Record, RecordState, Reply, Submission, Terms, TxnId,
+    CoordinatorOutputs, Horizon, ParticipantId, Record, RecordState, Reply, Submission, Terms,
+    TxnId,
 };
 use triumvir_replication::ReplicatedLog;
 use triumvir_wire::versions::Versions;
@@ -284,9 +285,13 @@ impl Owner {
             self.limited_clients.insert(txn, client);
         }
         let caller = self.callers.enter(txn, applied, reply);
-        self.coordinate(|coordinator, decisions, out| {
-            coordinator.handle_commit(decisions, caller, submission, out);
-        });
+        if let Role::Leading(leading) = &mut self.role {
+            let mut out = CoordinatorOutputs::default();
+            leading
+                .coordinator
+                .handle_commit(&self.decisions, caller, submission, &mut out);
+            self.carry_out_traced(out, trace);
+        }
         if self.history.get(txn).is_some() {
             self.history.set_terms(txn, &terms);
         }

@@ -1,0 +1,187 @@
+//! Draws a transaction id, and tells an application how to work under it. gRPC and HTTP share this.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::json;
+use tokio::time::{Instant, timeout_at};
+use triumvir_protocol::{ParticipantKind, TxnId};
+use triumvir_wire::document::branch::{self, Branch};
+use triumvir_wire::document::prepared::{self, COMMIT_FOLLOWS};
+use triumvir_wire::{Code, Failure};
+
+use crate::named_ids;
+use crate::observe::health::refuse_in_outage;
+use crate::state::handle::Shared;
+use crate::state::input::{Input, Stores};
+use crate::state::view::{Directory, View};
+
+/// How long after its start a replica may need to apply the registrations of all participants.
+const CATCH_UP: Duration = Duration::from_secs(3);
+
+/// A new transaction id, and how to use it at each participant.
+#[derive(Serialize)]
+pub(super) struct Begun {
+    #[serde(serialize_with = "as_text")]
+    pub(super) id: TxnId,
+    pub(super) participants: Vec<Participant>,
+    /// Whether the answering replica leads. If not, a client can save time by asking another one.
+    pub(super) leader: bool,
+    /// The id of the cluster, once it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) cluster: Option<String>,
+}
+
+/// How an application prepares its own transaction at a participant.
+#[derive(Serialize)]
+pub(super) struct Participant {
+    pub(super) name: String,
+    pub(super) kind: String,
+    /// One SQL statement that prepares a transaction without a guard. `None` if there is no such statement.
+    pub(super) prepare: Option<String>,
+    /// No statements if the application sends its operations in the commit request instead.
+    #[serde(flatten)]
+    pub(super) branch: Branch,
+    /// The part of the commit request for work that was prepared with these statements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) part: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) identity: Option<Identity>,
+}
+
+/// How an application finds out whether its connection leads to a participant's database.
+#[derive(Serialize)]
+pub(super) struct Identity {
+    pub(super) query: String,
+    /// What the query returns there.
+    pub(super) value: String,
+}
+
+fn as_text<S: serde::Serializer>(txn: &TxnId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(txn)
+}
+
+#[derive(Clone)]
+pub(super) struct Beginner {
+    started: Instant,
+    shared: Arc<Shared>,
+}
+
+impl Beginner {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            started: Instant::now(),
+            shared,
+        }
+    }
+
+    /// Describes `names` for `txn`, or for a new id.
+    pub(super) async fn begin(
+        &self,
+        txn: Option<TxnId>,
+        names: Vec<String>,
+        commit_follows: bool,
+    ) -> Result<Begun, Failure> {
+        let max = self.shared.config.participants_max;
+        if names.len() > max {
+            let detail = format!("`participants` has more than {max} names");
+            return Err(Failure::new(Code::TooManyParticipants, detail));
+        }
+        let txn = match txn {
+            Some(txn) => txn,
+            None => {
+                refuse_in_outage(&self.shared).await?;
+                named_ids::with_names(self.shared.clock.new_txn(), &names)
+            }
+        };
+        let directory = self.directory(&names).await;
+        let stores = self.stores(&names).await;
+        let participant = |name: String| {
+            let unknown = || Failure::new(Code::UnknownParticipant, format!("{name:?}"));
+            let kind = directory.kind(&name).ok_or_else(unknown)?;
+            // Nobody would roll back what the application prepares there.
+            if let Some(why) = stores.away.get(&name) {
+                return Err(Failure::new(
+                    Code::ParticipantAway,
+                    format!("{name} has been {why}"),
+                ));
+            }
+            let identity = stores.identities.get(&name).cloned();
+            Ok(branch_at(name, kind, txn, commit_follows, identity))
+        };
+        let view = self.shared.view();
+        Ok(Begun {
+            id: txn,
+            participants: names
+                .into_iter()
+                .map(participant)
+                .collect::<Result<_, _>>()?,
+            leader: view.leading.is_some(),
+            cluster: view.cluster.map(|id| id.to_string()),
+        })
+    }
+
+    /// Returns the participants. Shortly after the replica's start, it first waits until the replica knows
+    /// all of `names`.
+    async fn directory(&self, names: &[String]) -> Arc<Directory> {
+        let mut view = self.shared.view.clone();
+        let all = |view: &View| names.iter().all(|name| view.directory.kind(name).is_some());
+        // A participant that is unknown after this time does not exist.
+        let _ = timeout_at(self.started + CATCH_UP, view.wait_for(all)).await;
+        self.shared.view().directory
+    }
+
+    /// What is known about the stores of `names`. Each replica has a session with each participant.
+    async fn stores(&self, names: &[String]) -> Stores {
+        if names.is_empty() {
+            return Stores::default();
+        }
+        let stores = self.shared.ask(|reply| Input::Stores { reply }).await;
+        stores.unwrap_or_default()
+    }
+}
+
+/// How an application does its own work for `txn` at the participant `name`.
+fn branch_at(
+    name: String,
+    kind: &ParticipantKind,
+    txn: TxnId,
+    commit_follows: bool,
+    identity: Option<String>,
+) -> Participant {
+    let own = kind.prepare.replace("{txn}", &txn.to_string());
+    let (prepare, branch, pieces, query) = match &*kind.name {
+        _ if own.is_empty() => (None, Branch::default(), None, None),
+        "postgres" => {
+            let (piece, pieces) = match commit_follows {
+                true => (COMMIT_FOLLOWS, json!([COMMIT_FOLLOWS])),
+                false => ("", json!(true)),
+            };
+            let prepare = prepared::statement(&name, txn, piece);
+            let query = identity.as_deref().map(branch::postgres_identity_query);
+            let branch = Branch::postgres(&name, txn, piece);
+            (Some(prepare), branch, Some(pieces), query)
+        }
+        "mariadb" => {
+            let branch = Branch::mysql_with(&name, txn, commit_follows);
+            (
+                None,
+                branch,
+                Some(json!(true)),
+                Some(branch::MYSQL_IDENTITY.to_owned()),
+            )
+        }
+        _ => (Some(own), Branch::default(), None, None),
+    };
+    Participant {
+        part: pieces.map(|pieces| json!({"at": name, "prepared": pieces})),
+        identity: query
+            .zip(identity)
+            .map(|(query, value)| Identity { query, value }),
+        name,
+        kind: kind.name.to_string(),
+        prepare,
+        branch,
+    }
+}
