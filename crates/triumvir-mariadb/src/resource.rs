@@ -283,6 +283,10 @@ fn parse(payload: &[u8]) -> Result<Option<Statements>, Refusal> {
 }
 
 impl Resource for Mariadb {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn kind(&self) -> ParticipantKind {
         let xid = branch::xid(&self.adapter.xids.participant, "{txn}");
         ParticipantKind {

@@ -172,6 +172,10 @@ impl<B: Broker> Shared<B> {
 }
 
 impl<B: Broker> Resource for Messages<B> {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     /// A client that waits for the applied commit waits for this participant, too. The messages of its next
     /// transaction then follow those of this one.
     fn kind(&self) -> ParticipantKind {

@@ -74,6 +74,10 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
 }
 
 impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn registered(&self, registered: Registered) {
         let (shared, mut tasks) = (&self.shared, lock(&self.tasks));
         let mut former = shared.batches.destinations();

@@ -53,6 +53,10 @@ impl Tickets {
 }
 
 impl Resource for Tickets {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
         let read = self.database.read().map_err(ResourceError::new)?;
         let mut seats = self.seats.lock().expect("no panic while it is locked");
@@ -133,7 +137,7 @@ impl Resource for Tickets {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let config = Config {
         name: "tickets".to_owned(),
-        replicas: vec!["127.0.0.1:7101".to_owned(), "127.0.0.1:7102".to_owned()],
+        replicas: vec!["127.0.0.1:7401".to_owned(), "127.0.0.1:7402".to_owned()],
         data: "tickets-data".into(),
         ..Config::default()
     };

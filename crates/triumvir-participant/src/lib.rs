@@ -10,7 +10,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let config = Config {
 //!     name: "orders".to_owned(),
-//!     replicas: vec!["127.0.0.1:7101".to_owned()],
+//!     replicas: vec!["127.0.0.1:7401".to_owned()],
 //!     data: "orders-data".into(),
 //!     ..Config::default()
 //! };

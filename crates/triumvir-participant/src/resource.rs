@@ -19,6 +19,9 @@ use crate::{Finding, Write, Writes};
 /// often the process restarts in between. After [`Prepared::Read`], [`release`](Self::release)
 /// follows, or `abort` if the vote came too late. After a [`Refusal`] nothing follows.
 ///
+/// If the process dies during `prepare`, or before the vote is durable, `abort` follows after the next start. The
+/// cluster may then ask for the same branch again, and `prepare` is called anew.
+///
 /// **Durability.** Before YES leaves this process, the branch's changes must be on stable storage,
 /// together with the locks or checks that guarantee that they can still be applied: after YES the
 /// store can no longer refuse. Likewise, the effect of a commit or an abort must be durable before
@@ -94,6 +97,19 @@ pub trait Resource: Send + Sync + 'static {
     /// does not know. Must not block.
     fn refused(&self, txn: TxnId) {
         let _ = txn;
+    }
+
+    /// Whether a crash before the vote needs no [`abort`](Self::abort). That holds if all prepared work is in the
+    /// [`Write`] of the vote, or if the store finds and undoes such work itself. Otherwise the runtime records each
+    /// branch before [`prepare`](Self::prepare), which costs an fsync.
+    fn undoes_unvoted(&self) -> bool {
+        false
+    }
+
+    /// Called just before [`prepare`](Self::prepare) with the client's span, as a W3C `traceparent`. Must not block.
+    #[doc(hidden)]
+    fn traced(&self, txn: TxnId, parent: String) {
+        let _ = (txn, parent);
     }
 
     /// Called if this data directory replaces a lost one, after [`registered`](Self::registered). The lost directory had

@@ -22,7 +22,7 @@ use crate::api::prepared::PreparedWorkService;
 use crate::api::server;
 use crate::config::Config;
 use crate::driver::erased::AnyResource;
-use crate::driver::{Driver, HolderTerm};
+use crate::driver::{Driver, HolderTerm, Unvoted};
 use crate::error::{RunError, StartError};
 use crate::journal::open::DataFolder;
 use crate::journal::seen::Seen;
@@ -70,6 +70,7 @@ pub(crate) struct Parts {
     resource: Arc<dyn AnyResource>,
     directory: DataFolder,
     term: Option<HolderTerm>,
+    unvoted: Option<Unvoted>,
     writes: Writes,
     listener: Listener,
     local: SocketAddr,
@@ -216,12 +217,8 @@ impl Parts {
             .clone()
             .unwrap_or_else(|| local.to_string());
         let (sender, inbox) = mpsc::channel(config.limits.inbox_frames_max);
-        let mut limits = Limits::default();
-        if term.is_some() {
-            limits.delay = ROW_DELAY;
-        }
-        let writer = Writer::start(&directory.database, limits);
-        let writes = Writes::new(writer, directory.journal.clone());
+        let writes = start_writer(&directory);
+        let unvoted = Unvoted::of(&*resource, &directory, &writes).map_err(StartError::Journal)?;
         if let Some(write) = tidy {
             drop(writes.submit(write));
         }
@@ -265,6 +262,7 @@ impl Parts {
             resource,
             directory,
             term,
+            unvoted,
             writes,
             listener,
             local,
@@ -356,6 +354,7 @@ impl Parts {
             resource,
             directory,
             term,
+            unvoted,
             writes,
             listener,
             local,
@@ -385,7 +384,8 @@ impl Parts {
             context.drained.clone(),
         )
         .with_marks(journal.joined, context.seen.clone())
-        .with_term(term);
+        .with_term(term)
+        .with_unvoted(unvoted);
         let Running {
             stop,
             tasks,
@@ -432,6 +432,15 @@ impl Running {
         self.server.close();
         self.server.wait().await;
     }
+}
+
+fn start_writer(directory: &DataFolder) -> Writes {
+    let mut limits = Limits::default();
+    if directory.rows.is_some() {
+        limits.delay = ROW_DELAY;
+    }
+    let writer = Writer::start(&directory.database, limits);
+    Writes::new(writer, directory.journal.clone())
 }
 
 /// Has the resource recover its branches. Returns its write, and what else the driver needs for a journal in tables.

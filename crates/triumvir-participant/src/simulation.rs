@@ -88,6 +88,7 @@ impl Detour {
                         awaited: Vec::new(),
                         urgent: Vec::new(),
                         forbidden: Vec::new(),
+                        traces: Vec::new(),
                     };
                     let owner = owner.clone();
                     async move { drop(owner.send(input).await) }

@@ -185,6 +185,10 @@ impl database::Command for Postgres {
 }
 
 impl Resource for Postgres {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn kind(&self) -> ParticipantKind {
         let name = self.adapter.names.participant();
         ParticipantKind {

@@ -93,6 +93,10 @@ impl Moody {
 }
 
 impl Resource for Moody {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn kind(&self) -> ParticipantKind {
         self.store.kind()
     }

@@ -17,6 +17,7 @@ use triumvir_wire::RandomState;
 use crate::Write;
 use crate::Writes;
 use crate::driver::erased::AnyResource;
+use crate::driver::unvoted::{self, Unvoted};
 use crate::members::registration::Registration;
 use crate::network::dial;
 use crate::resource::{BranchId, Prepared, Refusal, Registered, Resource, ResourceError};
@@ -45,6 +46,8 @@ pub(super) struct Calls {
     /// Branches that run a call other than prepare, each with the calls that wait for its end.
     busy: HashMap<TxnId, VecDeque<Action>, RandomState>,
     prepares: usize,
+    /// `None` if the resource itself undoes work without a vote.
+    pub(super) unvoted: Option<Unvoted>,
 }
 
 impl Calls {
@@ -54,12 +57,20 @@ impl Calls {
             running: FuturesUnordered::new(),
             busy: HashMap::default(),
             prepares: 0,
+            unvoted: None,
         }
     }
 
     /// Starts a call. If another call of the same branch is running, the new call waits for its
     /// end. No call waits for a prepare, so that a cancel can reach it.
     pub(super) fn start(&mut self, txn: TxnId, action: Action) {
+        match (&self.unvoted, &action) {
+            (Some(known), Action::Prepare { .. }) if known.is_interrupted(txn) => {
+                return self.refuse(txn, unvoted::interrupted());
+            }
+            (Some(known), Action::Cancel) => known.cancel(txn),
+            _ => {}
+        }
         if let Some(waiting) = self.busy.get_mut(&txn) {
             waiting.push_back(action);
             return;
@@ -79,12 +90,21 @@ impl Calls {
     }
 
     /// Informs the resource that the cluster has accepted this start.
-    pub(super) fn registered(&self, registration: Registration, writes: Writes) {
+    pub(super) fn registered(&mut self, registration: Registration, writes: Writes) {
         let since = Duration::from_millis(registration.name_since_millis);
         self.resource.registered(Registered {
             name_since: UNIX_EPOCH + since,
             writes,
         });
+        // Until now, the journal could be an old copy that lacks their votes.
+        for txn in self
+            .unvoted
+            .as_ref()
+            .map(Unvoted::interrupted)
+            .unwrap_or_default()
+        {
+            self.start(txn, Action::Abort);
+        }
     }
 
     /// Informs the resource that an operator has drained or resumed this participant.
@@ -93,8 +113,18 @@ impl Calls {
     }
 
     /// Informs the resource that `txn` will never commit here.
-    pub(super) fn refused(&self, txn: TxnId) {
+    pub(super) fn refused(&mut self, txn: TxnId) {
         self.resource.refused(txn);
+        if self.unvoted.as_mut().is_some_and(|known| known.adopt(txn)) {
+            self.start(txn, Action::Abort);
+        }
+    }
+
+    /// Informs the resource of the client's span.
+    pub(super) fn traced(&self, txn: TxnId, parent: String) {
+        if self.prepares < PREPARES_MAX {
+            self.resource.traced(txn, parent);
+        }
     }
 
     /// The branches that run a commit, an abort or a release.
@@ -130,7 +160,8 @@ impl Calls {
     }
 
     fn run(&mut self, txn: TxnId, action: Action) {
-        if matches!(action, Action::Prepare { .. }) {
+        let prepares = matches!(action, Action::Prepare { .. });
+        if prepares {
             if self.prepares >= PREPARES_MAX {
                 let detail = format!(
                     "{PREPARES_MAX} branches are already being prepared; this is the maximum"
@@ -139,7 +170,11 @@ impl Calls {
             }
             self.prepares += 1;
         }
-        self.running.push(self.resource.clone().call(txn, action));
+        let call = self.resource.clone().call(txn, action);
+        self.running.push(match &mut self.unvoted {
+            Some(known) if prepares => known.record(txn, call),
+            _ => call,
+        });
     }
 }
 

@@ -15,6 +15,8 @@ pub(crate) trait AnyResource: Send + Sync {
     fn kind(&self) -> ParticipantKind;
     fn registered(&self, registered: Registered);
     fn refused(&self, txn: TxnId);
+    fn traced(&self, txn: TxnId, parent: String);
+    fn undoes_unvoted(&self) -> bool;
     fn drained(&self, drained: bool);
     fn trouble(&self) -> Option<String>;
     fn findings(&self) -> Vec<Finding>;
@@ -48,6 +50,14 @@ impl<R: Resource> AnyResource for R {
 
     fn refused(&self, txn: TxnId) {
         Resource::refused(self, txn)
+    }
+
+    fn traced(&self, txn: TxnId, parent: String) {
+        Resource::traced(self, txn, parent)
+    }
+
+    fn undoes_unvoted(&self) -> bool {
+        Resource::undoes_unvoted(self)
     }
 
     fn drained(&self, drained: bool) {

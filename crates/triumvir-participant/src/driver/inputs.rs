@@ -31,9 +31,11 @@ impl Driver {
                 awaited,
                 urgent,
                 forbidden,
+                traces,
                 since: _,
             } => {
                 self.forbidden.extend(forbidden);
+                self.traces.extend(traces);
                 urgent.into_iter().for_each(|txn| self.hurry(txn));
                 let branches = self.participant.branches();
                 let in_doubt = |txn: &TxnId| branches.get(txn).is_some_and(Branch::is_in_doubt);
@@ -78,6 +80,7 @@ impl Driver {
         }
         self.absorb(out, None);
         self.forbidden.clear();
+        self.traces.clear();
     }
 
     fn on_peer(

@@ -17,6 +17,7 @@ mod memory;
 mod tests;
 mod timers;
 mod undecided;
+mod unvoted;
 mod watch;
 
 use std::collections::{HashMap, HashSet};
@@ -40,6 +41,7 @@ use self::expired::Expired;
 pub(crate) use self::holder_term::HolderTerm;
 use self::memory::Memory;
 use self::timers::TimerQueue;
+pub(crate) use self::unvoted::Unvoted;
 use self::watch::Watch;
 use crate::config::Config;
 use crate::driver::erased::AnyResource;
@@ -85,6 +87,8 @@ pub(crate) struct Driver {
     drained: tokio::sync::watch::Sender<bool>,
     /// Transactions in the frame that is being handled whose client may not use this participant.
     forbidden: HashMap<TxnId, Refusal, RandomState>,
+    /// The spans of the clients in that frame.
+    traces: HashMap<TxnId, String, RandomState>,
     /// Set if the journal is in tables.
     term: Option<HolderTerm>,
 }
@@ -123,6 +127,7 @@ impl Driver {
             urgent: HashSet::default(),
             drained,
             forbidden: HashMap::default(),
+            traces: HashMap::default(),
             term: None,
         }
     }
@@ -139,6 +144,12 @@ impl Driver {
     /// Says whether the journal is in tables.
     pub(crate) fn with_term(self, term: Option<HolderTerm>) -> Self {
         Self { term, ..self }
+    }
+
+    /// Says whether the runtime undoes the work that a crash leaves without a vote.
+    pub(crate) fn with_unvoted(mut self, unvoted: Option<Unvoted>) -> Self {
+        self.calls.unvoted = unvoted;
+        self
     }
 
     /// Runs until `stop`. Submitted batches may still be in the writer then.
@@ -257,6 +268,7 @@ impl Driver {
 
     fn on_done(&mut self, txn: TxnId, done: Done) {
         let mut out = ParticipantOutputs::default();
+        let is_refusal = matches!(done, Done::Prepared(Err(_)));
         let write = match done {
             Done::Prepared(result) => {
                 let refusal = match &result {
@@ -281,8 +293,9 @@ impl Driver {
                 self.participant.on_prepared(txn, result, &mut out);
                 self.timers.stop(txn, &[ParticipantTimer::Work]);
                 let voted = batch::has_live_branch(&out.force, txn);
-                if !voted {
-                    self.memory.release(txn);
+                match voted {
+                    true => self.forget_unvoted(|unvoted| unvoted.forget(txn)),
+                    false => self.memory.release(txn),
                 }
                 // If the core has recorded no vote, the resource's write is dropped.
                 write.filter(|_| voted)
@@ -299,6 +312,7 @@ impl Driver {
             }
             Done::Undone(write) => {
                 self.awaited.remove(&txn);
+                self.forget_unvoted(|unvoted| unvoted.forget(txn));
                 self.participant.on_undone(txn, &mut out);
                 write
             }
@@ -306,6 +320,16 @@ impl Driver {
             Done::Cancelled => None,
         };
         self.absorb(out, write);
+        // Any earlier, the record of the refusal would cause an abort.
+        if is_refusal {
+            self.forget_unvoted(|unvoted| unvoted.forget_refused(txn));
+        }
+    }
+
+    fn forget_unvoted(&mut self, forget: impl FnOnce(&mut Unvoted) -> Option<Write>) {
+        if let Some(write) = self.calls.unvoted.as_mut().and_then(forget) {
+            self.batch.write(write);
+        }
     }
 
     /// A saga waits until the commit of `txn` is confirmed. So that record waits for no other.
@@ -376,20 +400,7 @@ impl Driver {
             self.submitter.send_now(target, (txn, digest, message));
         }
         for (txn, action) in out.actions {
-            #[cfg(feature = "failpoints")]
-            if matches!(action, Action::Commit) {
-                crate::failpoint::reach("participant::before-commit");
-            }
-            if matches!(action, Action::Cancel) {
-                self.timers.stop(txn, &[ParticipantTimer::Work]);
-            }
-            if let Action::Prepare { payload, .. } = &action
-                && let Some(refusal) = self.refuse_branch(txn, payload.len())
-            {
-                self.calls.refuse(txn, refusal);
-                continue;
-            }
-            self.calls.start(txn, action);
+            self.act(txn, action);
         }
         for (txn, timer) in out.timers {
             let rank = timers::rank(&self.participant, txn);
@@ -398,6 +409,25 @@ impl Driver {
         for (txn, alarm) in out.alarms {
             self.watch.alarm(txn, alarm);
         }
+    }
+
+    /// Calls the resource, unless the branch is refused without it.
+    fn act(&mut self, txn: TxnId, action: Action) {
+        match &action {
+            #[cfg(feature = "failpoints")]
+            Action::Commit => _ = crate::failpoint::reach("participant::before-commit"),
+            Action::Cancel => self.timers.stop(txn, &[ParticipantTimer::Work]),
+            Action::Prepare { payload, .. } => {
+                if let Some(refusal) = self.refuse_branch(txn, payload.len()) {
+                    return self.calls.refuse(txn, refusal);
+                }
+                if let Some(parent) = self.traces.remove(&txn) {
+                    self.calls.traced(txn, parent);
+                }
+            }
+            _ => {}
+        }
+        self.calls.start(txn, action);
     }
 
     /// Refuses the results of a branch if they do not fit into a message or into the memory budget. After

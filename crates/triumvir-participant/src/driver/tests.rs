@@ -91,6 +91,7 @@ async fn only_branches_with_changes_are_awaited() {
         awaited: vec![reader, writing],
         urgent: Vec::new(),
         forbidden: Vec::new(),
+        traces: Vec::new(),
     });
     assert_eq!(driver.awaited.into_keys().collect::<Vec<_>>(), [writing]);
     writes.writer.shutdown();
@@ -186,6 +187,7 @@ async fn neither_a_bound_below_a_vote_nor_a_lost_cluster_is_joined() {
         awaited: Vec::new(),
         urgent: Vec::new(),
         forbidden: Vec::new(),
+        traces: Vec::new(),
     });
     assert_eq!(driver.calls.len(), 0);
     driver.submit();

@@ -120,6 +120,10 @@ impl KvResource {
 }
 
 impl Resource for KvResource {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn kind(&self) -> ParticipantKind {
         ParticipantKind {
             name: "kv".into(),

@@ -75,6 +75,8 @@ pub(crate) enum Input {
         urgent: Vec<TxnId>,
         /// Transactions whose client may not use this participant.
         forbidden: Vec<(TxnId, Refusal)>,
+        /// The spans of clients, each as a W3C `traceparent`.
+        traces: Vec<(TxnId, String)>,
     },
     /// A frame from another participant.
     Peer {

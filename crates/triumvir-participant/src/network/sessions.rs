@@ -382,6 +382,13 @@ async fn take(
         Some((ids::txn("txn", &message.txn).ok()?, refusal))
     });
     let forbidden = forbidden.collect();
+    let traced = frame
+        .messages
+        .iter()
+        .filter(|it| !it.trace_parent.is_empty());
+    let traces =
+        traced.filter_map(|it| Some((ids::txn("txn", &it.txn).ok()?, it.trace_parent.clone())));
+    let traces = traces.collect();
     let requests = frames::received(address, frame.messages);
     let epoch = Epoch(frame.epoch);
     let input = Input::Coordinator {
@@ -393,6 +400,7 @@ async fn take(
         awaited,
         urgent,
         forbidden,
+        traces,
     };
     context.inbox.send(input).await.map_err(|_| End::Stopping)
 }

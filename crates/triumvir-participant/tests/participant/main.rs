@@ -12,3 +12,4 @@ mod restart;
 mod sessions;
 mod support;
 mod tables;
+mod unvoted;

@@ -126,6 +126,10 @@ async fn end_work(server: &Server, txn: TxnId, commits: bool) {
 }
 
 impl Resource for Adapter {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn kind(&self) -> ParticipantKind {
         self.server.data.kind()
     }
