@@ -34,7 +34,7 @@ pub(crate) struct Local {
 ///
 /// The text has another form.
 pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
-    const SCHEMES: [&str; 10] = [
+    const SCHEMES: [&str; 11] = [
         "postgres:",
         "postgresql:",
         "mysql:",
@@ -45,6 +45,7 @@ pub(crate) fn participant(text: &str) -> Result<(String, String), String> {
         "redis:",
         "webhook:",
         "http:",
+        "grpc:",
     ];
     match text.split_once('=') {
         Some((name, url)) if SCHEMES.iter().any(|scheme| url.starts_with(scheme)) => {

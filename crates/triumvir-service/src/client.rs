@@ -3,18 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use hyper::{Response, StatusCode};
-use hyper_util::client::legacy::ResponseFuture;
-use serde::{Deserialize, Serialize};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use serde::Serialize;
 use serde_json::value::RawValue;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use triumvir_participant::{Refusal, TxnId};
-use triumvir_wire::limits;
 
-use crate::{Endpoint, ServiceConfig, StartError, explain};
+use crate::grpc::Grpc;
+use crate::{Endpoint, ServiceConfig, StartError, http};
 
 /// The three calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -35,24 +31,16 @@ impl Call {
     }
 }
 
-/// The body of a call.
-#[derive(Serialize)]
-struct Body<'a> {
-    call: Call,
-    transaction: String,
-    participant: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    request: Option<&'a RawValue>,
-}
-
 /// The answer to a call.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// 2xx: done. With the body, unless it is too large.
+    /// Yes, or done. With the result, unless it is too large.
     Done(Option<Bytes>),
-    /// 409: no.
+    /// No, and the service has no reservation.
     No(Refusal),
-    /// 202: the service is still at it.
+    /// An error that no repetition cures. The service may have a reservation.
+    Rejected(Refusal),
+    /// The service is still at it.
     Busy,
     /// Everything else, also if there was no answer.
     Failed { why: String, arrived: Arrived },
@@ -68,35 +56,88 @@ pub(crate) enum Arrived {
     Yes,
 }
 
-/// The body of a refusal. Each field may be missing.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct No {
-    word: Option<String>,
-    text: Option<String>,
-    retryable: bool,
+/// The content of a call.
+#[derive(Serialize)]
+pub(crate) struct Question<'a> {
+    pub(crate) call: Call,
+    pub(crate) transaction: String,
+    pub(crate) participant: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) request: Option<&'a RawValue>,
+}
+
+impl Question<'_> {
+    /// The same for every repetition.
+    pub(crate) fn id(&self) -> String {
+        format!(
+            "{}/{}/{}",
+            self.transaction,
+            self.participant,
+            self.call.as_str()
+        )
+    }
+}
+
+#[derive(Debug)]
+enum Transport {
+    Http(Box<Endpoint>),
+    Grpc(Box<Grpc>),
 }
 
 /// A client of the service.
 #[derive(Debug)]
 pub(crate) struct Client {
-    endpoint: Endpoint,
+    transport: Transport,
     participant: String,
     call_timeout: Duration,
 }
 
 impl Client {
     pub(crate) fn new(participant: &str, config: &ServiceConfig) -> Result<Self, StartError> {
+        if config.tls.is_some() && !config.url.starts_with("grpcs:") {
+            return Err(StartError::Tls("it needs a URL with grpcs://".to_owned()));
+        }
+        let transport = match config.url.starts_with("grpc") {
+            true => Transport::Grpc(Grpc::new(config)?.into()),
+            false => Transport::Http(Endpoint::new(&config.url, config.secret.clone())?.into()),
+        };
         Ok(Self {
-            endpoint: Endpoint::new(&config.url, config.secret.clone())?,
+            transport,
             participant: participant.to_owned(),
             call_timeout: config.call_timeout,
         })
     }
 
-    /// Makes a call once.
-    pub(crate) async fn call(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> Answer {
-        let answer = match timeout(self.call_timeout, self.exchange(txn, call, request)).await {
+    /// Makes a call once. `trace` is the span of the transaction's client.
+    pub(crate) async fn call(
+        &self,
+        txn: TxnId,
+        call: Call,
+        request: Option<&RawValue>,
+        trace: Option<HeaderValue>,
+    ) -> Answer {
+        let question = Question {
+            call,
+            transaction: txn.to_string(),
+            participant: &self.participant,
+            request,
+        };
+        let headers =
+            HeaderMap::from_iter(trace.map(|it| (HeaderName::from_static("traceparent"), it)));
+        let exchange = async {
+            match &self.transport {
+                Transport::Http(endpoint) => http::ask(endpoint, &question, headers).await,
+                Transport::Grpc(grpc) => grpc.ask(&question, headers).await,
+            }
+        };
+        let deadline = Instant::now() + self.call_timeout;
+        let answer = timeout_at(deadline, exchange).await;
+        if let Transport::Grpc(grpc) = &self.transport
+            && Instant::now() >= deadline
+        {
+            grpc.abandon_connection();
+        }
+        let answer = match answer {
             Ok(answer) => answer,
             Err(_) => Answer::Failed {
                 why: format!("the service did not answer within {:?}", self.call_timeout),
@@ -113,80 +154,15 @@ impl Client {
 
     /// Opens a connection, with its TLS handshake, and closes it without a request.
     pub(crate) async fn check_connection(&self) -> Result<(), String> {
-        self.endpoint.check_connection().await
-    }
-
-    async fn exchange(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> Answer {
-        let (error, arrived) = match self.post(txn, call, request).await {
-            Ok(response) => return read(response).await,
-            Err(error) if error.is_connect() => (error, Arrived::No),
-            Err(error) => (error, Arrived::Perhaps),
-        };
-        let why = explain(&error);
-        Answer::Failed { why, arrived }
-    }
-
-    fn post(&self, txn: TxnId, call: Call, request: Option<&RawValue>) -> ResponseFuture {
-        let body = Body {
-            call,
-            transaction: txn.to_string(),
-            participant: &self.participant,
-            request,
-        };
-        let body = serde_json::to_vec(&body).expect("texts and JSON are JSON");
-        // The same for every repetition.
-        let id = format!("{txn}/{}/{}", self.participant, call.as_str());
-        let json = HeaderValue::from_static("application/json");
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
-        self.endpoint.post(&id, headers, body)
-    }
-}
-
-async fn read(response: Response<Incoming>) -> Answer {
-    let status = response.status();
-    let body = Limited::new(response.into_body(), limits::PAYLOAD_BYTES_MAX);
-    let body = match body.collect().await {
-        Ok(body) => Some(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => None,
-        Err(error) => {
-            return Answer::Failed {
-                why: format!("the answer {status} was interrupted: {error}"),
-                arrived: Arrived::Perhaps,
-            };
+        match &self.transport {
+            Transport::Http(endpoint) => endpoint.check_connection().await,
+            Transport::Grpc(grpc) => grpc.check_connection().await,
         }
-    };
-    match status {
-        StatusCode::ACCEPTED => Answer::Busy,
-        status if status.is_success() => Answer::Done(body),
-        StatusCode::CONFLICT => Answer::No(refusal(&body.unwrap_or_default())),
-        status => Answer::Failed {
-            why: format!(
-                "the service answered {status}: {}",
-                text(&body.unwrap_or_default())
-            ),
-            arrived: match status {
-                // These come from a proxy, which may have passed the call on.
-                StatusCode::BAD_GATEWAY
-                | StatusCode::SERVICE_UNAVAILABLE
-                | StatusCode::GATEWAY_TIMEOUT => Arrived::Perhaps,
-                _ => Arrived::Yes,
-            },
-        },
-    }
-}
-
-fn refusal(body: &[u8]) -> Refusal {
-    let no: No = serde_json::from_slice(body).unwrap_or_default();
-    let word = no.word.unwrap_or_else(|| "refused".to_owned());
-    let refusal = Refusal::new(word, no.text.unwrap_or_else(|| text(body)));
-    match no.retryable {
-        true => refusal.retryable(),
-        false => refusal,
     }
 }
 
 /// The beginning of an answer, for people.
-fn text(body: &[u8]) -> String {
+pub(crate) fn text(body: &[u8]) -> String {
     const CHARACTERS_MAX: usize = 300;
     let text = String::from_utf8_lossy(body);
     text.trim().chars().take(CHARACTERS_MAX).collect()
@@ -206,19 +182,23 @@ mod tests {
             Client::new("payments", &config)
         };
         assert!(client("http://127.0.0.1:8080/triumvir").is_ok());
-        for url in ["http://payments:8080/", "http://10.0.0.1/"] {
+        for url in [
+            "http://payments:8080/",
+            "http://10.0.0.1/",
+            "grpc://payments:1",
+        ] {
             assert!(matches!(client(url), Err(StartError::Unsigned)), "{url}");
         }
-        for url in ["", "localhost", "/triumvir", "ftp://localhost/"] {
+        for url in [
+            "",
+            "localhost",
+            "/triumvir",
+            "ftp://localhost/",
+            "grpc://localhost:1/path",
+            "grpc://a:b@localhost:1",
+            "grpcx://localhost:1",
+        ] {
             assert!(matches!(client(url), Err(StartError::Url(_))), "{url}");
         }
-    }
-
-    #[test]
-    fn a_refusal_may_say_why_and_whether_to_try_again() {
-        let full = br#"{"word": "no-money", "text": "ann has 3", "retryable": true}"#;
-        let expected = Refusal::new("no-money", "ann has 3").retryable();
-        assert_eq!(refusal(full), expected);
-        assert_eq!(refusal(b"no money\n"), Refusal::new("refused", "no money"));
     }
 }

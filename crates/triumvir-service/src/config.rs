@@ -1,5 +1,6 @@
 //! The settings of the adapter.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use triumvir_participant::StorageError;
@@ -14,6 +15,9 @@ pub struct ServiceConfig {
     pub url: String,
     /// The secret that signs the calls. Only a service on this machine may do without.
     pub secret: Option<Secret>,
+    /// The directory with `ca.crt`, `tls.crt` and `tls.key` for `grpcs://`.
+    #[doc(hidden)]
+    pub tls: Option<PathBuf>,
     /// How long the service may take to answer one call. The call is then repeated.
     pub call_timeout: Duration,
 }
@@ -59,6 +63,7 @@ impl Default for ServiceConfig {
         Self {
             url: String::new(),
             secret: None,
+            tls: None,
             call_timeout: Duration::from_secs(10),
         }
     }
@@ -68,7 +73,9 @@ impl Default for ServiceConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The URL cannot be used.
-    #[error("the URL of the service must be http://HOST:PORT/PATH or https://…; {0:?} is not")]
+    #[error(
+        "the URL of the service must be http://HOST:PORT/PATH, https://…, grpc://HOST:PORT or grpcs://…; {0:?} is not"
+    )]
     Url(String),
     /// The service is on another machine, and there is no secret.
     #[error("calls to another machine must be signed: set the same secret here and in the service")]
@@ -76,6 +83,10 @@ pub enum StartError {
     /// The certificates of this machine cannot be read, so no server can be trusted.
     #[error("the certificate authorities of this machine cannot be read")]
     Authorities(#[source] std::io::Error),
+    /// The directory with the certificates for the service cannot be used.
+    #[doc(hidden)]
+    #[error("service_tls cannot be used: {0}")]
+    Tls(String),
     /// The adapter is asked to take the place of a lost one.
     #[error(
         "this participant cannot replace a lost data directory by itself, because only that directory knew \

@@ -6,16 +6,18 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue};
+use hyper::header::{
+    ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue,
+};
 use hyper::{Request, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::TokioExecutor;
 use percent_encoding::percent_decode_str;
-use rustls::crypto::{CryptoProvider, ring};
 use tower::ServiceExt as _;
 
+use crate::tls::{no_authorities, provider};
 use crate::{Secret, StartError};
 
 /// A URL, with its connections and its secret.
@@ -36,16 +38,10 @@ impl Endpoint {
     ///
     /// See [`StartError`].
     pub fn new(url: &str, secret: Option<Secret>) -> Result<Self, StartError> {
-        // The URL may have a password.
-        let shown = match (url.split_once("://"), url.rsplit_once('@')) {
-            (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
-            _ => url.to_owned(),
-        };
-        let wrong = || StartError::Url(shown.clone());
+        let wrong = || wrong_url(url);
         let uri: Uri = url.parse().map_err(|_| wrong())?;
         let host = uri.host().ok_or_else(wrong)?;
-        let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]");
-        if secret.is_none() && !is_local {
+        if secret.is_none() && !is_local(host) {
             return Err(StartError::Unsigned);
         }
         let connector = HttpsConnectorBuilder::new();
@@ -75,27 +71,50 @@ impl Endpoint {
 
     /// Posts `body` once. `id` is plain text, and the same for every repetition.
     pub fn post(&self, id: &str, headers: HeaderMap, body: Vec<u8>) -> ResponseFuture {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default().as_secs();
         let mut request = Request::post(self.uri.clone())
             // The answer is read as it comes.
             .header(ACCEPT_ENCODING, "identity")
             // Otherwise an empty body has none, which some servers refuse.
-            .header(CONTENT_LENGTH, body.len())
-            .header("idempotency-key", id)
-            .header("webhook-id", id)
-            .header("webhook-timestamp", now);
+            .header(CONTENT_LENGTH, body.len());
         if let Some(user) = &self.user {
             request = request.header(AUTHORIZATION, user);
         }
-        if let Some(secret) = &self.secret {
-            request = request.header("webhook-signature", secret.sign(id, now, &body));
-        }
+        let signed = identifying_headers(id, self.secret.as_ref(), &body);
         let request = request.body(Full::from(body));
         let mut request = request.expect("the names of participants are plain text");
+        request.headers_mut().extend(signed);
         request.headers_mut().extend(headers);
         self.http.request(request)
     }
+}
+
+pub(crate) fn is_local(host: &str) -> bool {
+    matches!(host, "localhost" | "127.0.0.1" | "[::1]")
+}
+
+/// The error leaves out the URL's password.
+pub(crate) fn wrong_url(url: &str) -> StartError {
+    StartError::Url(match (url.split_once("://"), url.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
+        _ => url.to_owned(),
+    })
+}
+
+/// The headers with the id of a request, its time, and the signature of `body`.
+pub(crate) fn identifying_headers(id: &str, secret: Option<&Secret>, body: &[u8]) -> HeaderMap {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.unwrap_or_default().as_secs();
+    let always = [
+        ("idempotency-key", id.to_owned()),
+        ("webhook-id", id.to_owned()),
+        ("webhook-timestamp", now.to_string()),
+    ];
+    let signature = secret.map(|secret| ("webhook-signature", secret.sign(id, now, body)));
+    let header = |(name, value): (_, String)| {
+        let value = HeaderValue::try_from(value).expect("ids are plain text");
+        (HeaderName::from_static(name), value)
+    };
+    always.into_iter().chain(signature).map(header).collect()
 }
 
 /// An error with its causes, for people.
@@ -118,20 +137,6 @@ fn user(uri: &Uri) -> Option<HeaderValue> {
     let mut header = HeaderValue::try_from(header).ok()?;
     header.set_sensitive(true);
     Some(header)
-}
-
-/// The same provider as for all connections of the cluster.
-#[expect(deprecated, reason = "the note is about quantum computers")]
-fn provider() -> CryptoProvider {
-    ring::default_provider()
-}
-
-fn no_authorities() -> rustls::ClientConfig {
-    rustls::ClientConfig::builder_with_provider(provider().into())
-        .with_safe_default_protocol_versions()
-        .expect("the provider supports them")
-        .with_root_certificates(rustls::RootCertStore::empty())
-        .with_no_client_auth()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A service that is called over HTTP as a participant.
+//! A service that is called over HTTP or gRPC as a participant.
 //!
 //! The service knows nothing of the commit protocol. It reserves (`prepare`), and later makes the
 //! reservation real (`commit`) or releases it (`abort`). docs/use/services.md describes the three calls for the
@@ -16,11 +16,14 @@
 mod client;
 mod config;
 mod endpoint;
+mod grpc;
+mod http;
 mod ledger;
 mod open;
 mod resource;
 mod signature;
 mod stages;
+mod tls;
 
 #[doc(hidden)]
 pub use config::Probe;

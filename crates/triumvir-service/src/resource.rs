@@ -105,7 +105,8 @@ impl Shared {
         }
         #[cfg(feature = "failpoints")]
         triumvir_participant::failpoint::reach("service::before-call");
-        self.client.call(txn, call, request).await
+        let trace = self.stages.trace(txn);
+        self.client.call(txn, call, request, trace).await
     }
 
     /// Lets the service prepare, and tells it to abort if the vote is not YES.
@@ -155,6 +156,10 @@ impl Shared {
                 Answer::No(refusal) => {
                     vote.take().map(|vote| vote.send(Err(refusal)));
                     return Next::Nothing;
+                }
+                Answer::Rejected(refusal) => {
+                    vote.take().map(|vote| vote.send(Err(refusal)));
+                    return Next::Release;
                 }
                 Answer::Busy => {
                     may_have_arrived = true;
@@ -216,7 +221,7 @@ impl Shared {
                 Answer::Done(_) => return,
                 Answer::Busy => None,
                 Answer::Failed { why, arrived } => Some((why, arrived)),
-                Answer::No(refusal) => {
+                Answer::No(refusal) | Answer::Rejected(refusal) => {
                     let why = format!("it may not refuse, but it did: {refusal}");
                     Some((why, Arrived::Yes))
                 }
@@ -269,6 +274,10 @@ fn interrupted() -> Refusal {
 }
 
 impl Resource for Service {
+    fn undoes_unvoted(&self) -> bool {
+        true
+    }
+
     fn registered(&self, registered: Registered) {
         let shared = &self.0;
         shared.ledger.open(registered.writes);
@@ -298,6 +307,10 @@ impl Resource for Service {
         {
             tokio::spawn(async move { shared.release(txn).await });
         }
+    }
+
+    fn traced(&self, txn: TxnId, parent: String) {
+        self.0.stages.set_trace(txn, parent);
     }
 
     fn drained(&self, drained: bool) {

@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use hyper::header::HeaderValue;
 use tokio::sync::oneshot;
 use triumvir_participant::TxnId;
 
@@ -25,7 +26,11 @@ pub(crate) enum Stage {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Stages(Mutex<BTreeMap<TxnId, Stage>>);
+pub(crate) struct Stages {
+    stages: Mutex<BTreeMap<TxnId, Stage>>,
+    /// The spans of the clients, until the last call.
+    traces: Mutex<BTreeMap<TxnId, HeaderValue>>,
+}
 
 impl Stages {
     /// Begins to prepare a transaction. The receiver resolves when the vote is no longer needed. `None` if
@@ -66,12 +71,32 @@ impl Stages {
     }
 
     pub(crate) fn set(&self, txn: TxnId, stage: Stage) {
+        if matches!(stage, Stage::Over) {
+            self.traces().remove(&txn);
+        }
         self.lock().insert(txn, stage);
     }
 
     /// Forgets a transaction that has ended and that the participant's journal knows.
     pub(crate) fn remove(&self, txn: TxnId) {
         self.lock().remove(&txn);
+        self.traces().remove(&txn);
+    }
+
+    /// Keeps the `traceparent` of a transaction that is about to begin.
+    pub(crate) fn set_trace(&self, txn: TxnId, parent: String) {
+        let is_new = !self.lock().contains_key(&txn);
+        if is_new && let Ok(parent) = parent.try_into() {
+            self.traces().insert(txn, parent);
+        }
+    }
+
+    pub(crate) fn trace(&self, txn: TxnId) -> Option<HeaderValue> {
+        self.traces().get(&txn).cloned()
+    }
+
+    fn traces(&self) -> MutexGuard<'_, BTreeMap<TxnId, HeaderValue>> {
+        self.traces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The transactions that the service must still release.
@@ -84,7 +109,7 @@ impl Stages {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, Stage>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

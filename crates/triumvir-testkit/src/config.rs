@@ -109,7 +109,9 @@ impl ClusterConfig {
             Some(url) if url.starts_with("amqp:") => ("rabbitmq", Some(url)),
             Some(url) if url.starts_with("redis:") => ("redis", Some(url)),
             Some(url) if url.starts_with("webhook:") => ("webhook", Some(url)),
-            Some(url) if url.starts_with("http:") => ("service", Some(url)),
+            Some(url) if url.starts_with("http:") || url.starts_with("grpc") => {
+                ("service", Some(url))
+            }
             Some(url) => ("postgres", Some(url)),
         };
         let mut arguments = vec!["participant", kind, "--name", name];

@@ -54,7 +54,8 @@ Other participants:
   NAME=amqp://USER@HOST             RabbitMQ
   NAME=redis://HOST:PORT            Redis or Valkey
   NAME=webhook:RECEIVER=URL,…       receivers of webhooks
-  NAME=http://HOST:PORT/PATH        a service";
+  NAME=http://HOST:PORT/PATH        a service
+  NAME=grpc://HOST:PORT             a gRPC service";
 
 /// The number of replicas.
 const REPLICAS: u16 = 3;
@@ -69,7 +70,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// Arguments of `triumvir dev`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=redis://… for Redis or Valkey, NAME=webhook:RECEIVER=URL for webhooks, NAME=http://… for a service, NAME=kv for a key-value store
+    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=redis://… for Redis or Valkey, NAME=webhook:RECEIVER=URL for webhooks, NAME=http://… or NAME=grpc://… for a service, NAME=kv for a key-value store
     #[arg(long = "participant", value_name = "NAME=WHAT", value_parser = participant)]
     participants: Vec<Participant>,
     /// Relay the table triumvir_outbox of a database to brokers and sagas, such as orders=events,saga.order
@@ -129,7 +130,7 @@ fn participant(text: &str) -> Result<Participant, String> {
     let expected = "expected NAME=postgres://HOST/DATABASE, NAME=mysql://HOST/DATABASE, \
                     NAME=kafka://HOST:PORT, NAME=activemq://HOST:PORT, NAME=nats://HOST:PORT, \
                     NAME=amqp://HOST, NAME=redis://HOST:PORT, NAME=webhook:RECEIVER=URL, \
-                    NAME=http://HOST:PORT/PATH or NAME=kv";
+                    NAME=http://HOST:PORT/PATH, NAME=grpc://HOST:PORT or NAME=kv";
     let (name, what) = text.split_once('=').ok_or(expected)?;
     let store = match what {
         "kv" => Store::KeyValue,
@@ -137,7 +138,11 @@ fn participant(text: &str) -> Result<Participant, String> {
         url if url.starts_with("mysql:") || url.starts_with("mariadb:") => {
             Store::Mariadb(url.to_owned())
         }
-        url if url.starts_with("http:") || url.starts_with("https:") => {
+        url if matches!(
+            url.split_once(':'),
+            Some(("http" | "https" | "grpc" | "grpcs", _))
+        ) =>
+        {
             Store::Service(url.to_owned())
         }
         url => Store::Broker(Broker::of(url).ok_or(expected)?, url.to_owned()),

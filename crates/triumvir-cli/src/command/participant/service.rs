@@ -21,9 +21,9 @@ use crate::output::Output;
 use crate::settings::{Key, Kind, Layers, Process, Settings};
 
 pub(crate) const HELP: &str = "\
-The service needs no library. This process runs beside it, and sends it HTTP requests: prepare
-makes a reservation, and commit or abort ends it. docs/use/services.md describes them, with a
-complete service in Python.
+The service needs no library. This process runs beside it, and calls it over HTTP or gRPC:
+prepare makes a reservation, and commit or abort ends it. docs/use/services.md and
+docs/use/grpc-services.md describe the calls, with complete services.
 
 Example:
   export TRIUMVIR_SECRET=whsec_$(head -c 32 /dev/urandom | base64)
@@ -59,6 +59,7 @@ pub(crate) struct ServiceExtra {
     takeover_after: Duration,
     secret: Option<String>,
     secret_file: Option<PathBuf>,
+    service_tls: Option<PathBuf>,
     #[serde(with = "humantime_serde")]
     call_timeout: Duration,
 }
@@ -78,6 +79,7 @@ impl Default for ServiceExtra {
             url,
             secret: None,
             secret_file: None,
+            service_tls: None,
             call_timeout,
         }
     }
@@ -95,9 +97,10 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
-    key("url", Kind::Text, "URL", "Where the service accepts the requests: http://HOST:PORT/PATH or https://… [required]"),
-    key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A service on another machine must have one [default: none, requests are not signed]"),
+    key("url", Kind::Text, "URL", "Where the service accepts the requests: http://HOST:PORT/PATH, https://…, grpc://HOST:PORT or grpcs://… [required]"),
+    key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A service on another machine must have one, or mutual TLS [default: none, requests are not signed]"),
     key("secret_file", Kind::Path, "FILE", "A file with the secret. It is read for each request"),
+    key("service_tls", Kind::Path, "DIR", "For grpcs://, a directory with the service's authority in ca.crt, and for mutual TLS with this adapter's tls.crt and tls.key [default: the machine's authorities]"),
     key("call_timeout", Kind::Time, "TIME", "How long the service may take to answer a request before it is retried"),
 ];
 
@@ -123,6 +126,7 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
     };
     let service = ServiceConfig {
         secret: secret(extra.secret.as_ref(), extra.secret_file.as_ref())?,
+        tls: extra.service_tls,
         url: extra.url,
         call_timeout: extra.call_timeout,
     };
@@ -192,6 +196,9 @@ fn unusable(error: StartError) -> Failure {
             "see \"If the data directory is lost\" in docs/use/services.md, and start the participant without \
              --replace-lost-folder",
         ),
+        StartError::Unsigned => {
+            Some("set --secret-file. With grpcs://, a certificate in --service-tls is enough")
+        }
         _ => None,
     };
     let failure = Failure::usage(format!("{:#}", anyhow::Error::new(error)));
