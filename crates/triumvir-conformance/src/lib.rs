@@ -11,6 +11,7 @@ mod participant;
 mod promises;
 mod relay;
 mod report;
+mod reservations;
 mod stop;
 mod store;
 mod subject;

@@ -5,7 +5,7 @@ use clap::ValueEnum;
 use crate::stop::Kept;
 use crate::subject::Subject;
 use crate::trial::{Crash, Trial};
-use crate::{crashes, store, transactions};
+use crate::{crashes, reservations, store, transactions};
 
 /// A promise that every participant makes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -29,6 +29,7 @@ pub(crate) enum Promise {
     StoreCommitting,
     ByHand,
     Abandoned,
+    Reservations,
 }
 
 const DURABILITY: &str =
@@ -73,6 +74,7 @@ impl Promise {
             }
             Self::ByHand => "Work that was rolled back by hand is not reported as committed",
             Self::Abandoned => "Prepared work without a commit request is rolled back",
+            Self::Reservations => "No reservation outlasts its transaction, also after a crash",
         }
     }
 
@@ -82,7 +84,7 @@ impl Promise {
             Self::Commit | Self::Together => {
                 "After the vote YES, exactly one of commit and abort follows. Commit applies the changes"
             }
-            Self::Refusal | Self::Abort | Self::LateWork => NO_TRACE,
+            Self::Refusal | Self::Abort | Self::LateWork | Self::Reservations => NO_TRACE,
             Self::Hidden | Self::Isolation | Self::Reads => ISOLATION,
             Self::CrashPrepared | Self::StorePrepared => DURABILITY,
             Self::CrashLocks => RECOVERY,
@@ -106,6 +108,7 @@ impl Promise {
     /// The key of the file that the test needs, if the file does not have it.
     pub(crate) fn missing_key(self, subject: &Subject, is_copy: bool) -> Option<&'static str> {
         let (key, value) = match self {
+            Self::Reservations => ("reserved", &subject.reserved),
             Self::Reads => ("read", &subject.read),
             Self::StorePrepared | Self::StoreCommitting => ("crash_store", &subject.crash_store),
             Self::ByHand => ("undo_by_hand", &subject.undo_by_hand),
@@ -142,6 +145,7 @@ impl Promise {
             Self::StorePrepared => transactions::together(trial, Some(Crash::Store)).await,
             Self::StoreCommitting => store::committing(trial).await,
             Self::ByHand => store::by_hand(trial).await,
+            Self::Reservations => reservations::none_is_left(trial).await,
             Self::Abandoned => store::abandoned(trial).await,
         }
     }

@@ -22,6 +22,8 @@ pub(crate) struct Subject {
     pub(crate) read: Option<String>,
     /// Prints the number.
     pub(crate) count: String,
+    /// Prints how many transactions have prepared work in the store.
+    pub(crate) reserved: Option<String>,
     /// For how many seconds after the end of a transaction the number may be too small.
     #[serde(default)]
     pub(crate) late: u64,
@@ -84,6 +86,8 @@ pub(crate) enum Example {
     Webhook,
     /// A service that is called over HTTP.
     Service,
+    /// A service that is called over gRPC.
+    Grpc,
 }
 
 impl Example {
@@ -99,6 +103,7 @@ impl Example {
             Self::Rabbitmq => with_journal(include_str!("../examples/rabbitmq.toml")),
             Self::Redis => with_journal(include_str!("../examples/redis.toml")),
             Self::Webhook => with_journal(include_str!("../examples/webhook.toml")),
+            Self::Grpc => with_journal(include_str!("../examples/grpc.toml")),
             Self::Service => with_journal(include_str!("../examples/service.toml")),
         }
     }

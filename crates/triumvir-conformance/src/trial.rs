@@ -18,7 +18,7 @@ use crate::stop::{Kept, Stop};
 use crate::subject::Subject;
 
 /// The pause before refused work is tried again.
-const RETRY: Duration = Duration::from_millis(100);
+pub(crate) const RETRY: Duration = Duration::from_millis(100);
 /// How long a reader may wait for undecided data. Longer waits count as *not visible*.
 const LOOK_MAX: Duration = Duration::from_secs(5);
 
@@ -272,8 +272,13 @@ impl Trial {
     }
 
     async fn count(&self, number: &str) -> anyhow::Result<u64> {
-        let line = self.subject.count.replace("{id}", number);
-        let output = self.participant.run(&line).await?;
+        self.read_number(&self.subject.count.replace("{id}", number))
+            .await
+    }
+
+    /// Runs a command of the file. The last word of its output is the number.
+    pub(crate) async fn read_number(&self, line: &str) -> anyhow::Result<u64> {
+        let output = self.participant.run(line).await?;
         let Some(last) = output.split_whitespace().next_back() else {
             return Ok(0);
         };
