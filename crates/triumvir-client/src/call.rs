@@ -159,7 +159,12 @@ fn is_from_another_service(status: &Status) -> bool {
 pub(crate) fn failure_from(replica: &Replica, status: &Status) -> Failure {
     if is_from_another_service(status) {
         let detail = format!("what answers at {} is no replica", replica.given);
-        return Failure::new(Code::Unreachable, detail);
+        let failure = Failure::new(Code::Unreachable, detail);
+        // Without the headers of gRPC, this is the page of a gateway, which may have passed the request on.
+        return match status.metadata().contains_key("content-type") {
+            true => failure,
+            false => failure.with_applied(Applied::Unknown),
+        };
     }
     let mut failure = Failure::from_status(status);
     if failure.code == Code::NoLeader {

@@ -150,15 +150,51 @@ async fn until_known(
     attempt: Attempt,
     deadline: Instant,
 ) -> Result<Ended, CommitError> {
-    let answer = call_at(replicas, deadline, Code::OutcomeUnknown, |replica, time| {
-        let (replica, request) = (replica.clone(), request.clone());
-        async move { replica.commits.commit(replica.channel, request, time).await }
-    });
+    let answer = send(replicas, request, deadline);
     let response = answer.await.map_err(|error| commit_error(error, attempt))?;
     read(response, attempt.txn).map_err(|failure| CommitError::Unknown {
         txn: attempt.txn,
         last: failure,
     })
+}
+
+/// Sends `request` until a replica gives an answer that a repetition cannot change.
+pub(crate) async fn send(
+    replicas: &Replicas,
+    request: &v1::CommitRequest,
+    deadline: Instant,
+) -> Result<v1::CommitResponse, CallError> {
+    let answer = call_at(replicas, deadline, Code::OutcomeUnknown, |replica, time| {
+        let (replica, request) = (replica.clone(), request.clone());
+        async move { replica.commits.commit(replica.channel, request, time).await }
+    });
+    answer.await
+}
+
+/// What `response` means for the caller.
+pub(crate) fn conclude(
+    response: v1::CommitResponse,
+    txn: TxnId,
+    attempts: u32,
+) -> Result<Committed, CommitError> {
+    let ended = read(response, txn).map_err(|last| CommitError::Unknown { txn, last })?;
+    match ended.outcome {
+        _ if !ended.otherwise.is_empty() => Err(CommitError::EndedOtherwise {
+            txn,
+            parts: ended.otherwise,
+        }),
+        Outcome::Committed => Ok(Committed {
+            txn,
+            attempts,
+            results: ended.results,
+            applying: ended.applying,
+        }),
+        Outcome::Aborted(cause) => Err(CommitError::Aborted {
+            txn,
+            cause,
+            attempts,
+        }),
+    }
 }
 
 /// Converts the error of a call: the transaction was refused, or its outcome is unknown.
@@ -182,14 +218,14 @@ fn commit_error(error: CallError, attempt: Attempt) -> CommitError {
 }
 
 /// The content of a response.
-pub(crate) struct Ended {
-    pub(crate) outcome: Outcome,
-    pub(crate) results: Results,
-    pub(crate) applying: Vec<String>,
-    pub(crate) otherwise: Vec<EndedOtherwise>,
+struct Ended {
+    outcome: Outcome,
+    results: Results,
+    applying: Vec<String>,
+    otherwise: Vec<EndedOtherwise>,
 }
 
-pub(crate) fn read(response: v1::CommitResponse, txn: TxnId) -> Result<Ended, Failure> {
+fn read(response: v1::CommitResponse, txn: TxnId) -> Result<Ended, Failure> {
     if response.txn != ids::txn_bytes(txn) {
         return Err(Failure::new(
             Code::Internal,

@@ -31,6 +31,7 @@
 
 mod access;
 mod backup;
+mod begin;
 mod builder;
 mod call;
 mod cause;
@@ -50,6 +51,7 @@ mod outbox;
 mod outcome;
 mod outside;
 mod participants;
+mod patient;
 mod replicas;
 mod results;
 mod sagas;

@@ -168,37 +168,29 @@ impl Attempt {
     }
 }
 
+/// Aborts an attempt whose work has panicked, or whose future is dropped.
+struct UndoOnDrop(Option<(Client, Attempt)>);
+
+impl Drop for UndoOnDrop {
+    fn drop(&mut self) {
+        if let (Some((client, attempt)), Ok(runtime)) =
+            (self.0.take(), tokio::runtime::Handle::try_current())
+        {
+            runtime.spawn(async move { client.undo(&attempt).await });
+        }
+    }
+}
+
 impl Client {
     /// Does `work` and commits it. If a conflict or another passing cause aborts the transaction,
     /// `work` is called again with a new id, with growing pauses, until the client's timeout. All
     /// attempts keep the age of the first one, so that they win against younger transactions.
     ///
-    /// ```no_run
-    /// # struct Connection;
-    /// # impl Connection { async fn run(&self, _: &str) -> Result<(), std::io::Error> { Ok(()) } }
-    /// # async fn example(client: triumvir_client::Client, orders: Connection, stock: Connection)
-    /// # -> Result<(), Box<dyn std::error::Error>> {
-    /// let (orders, stock) = (&orders, &stock);
-    /// let committed = client
-    ///     .transact(|attempt| async move {
-    ///         let branch = attempt.postgres("orders");
-    ///         orders.run(&format!("BEGIN; {}", branch.first.join("; "))).await?;
-    ///         orders.run("INSERT INTO orders (item) VALUES ('book')").await?;
-    ///         orders.run(&branch.last.join("; ")).await?;
-    ///         let branch = attempt.postgres("stock");
-    ///         stock.run(&format!("BEGIN; {}", branch.first.join("; "))).await?;
-    ///         stock.run("UPDATE stock SET n = n - 1 WHERE item = 'book'").await?;
-    ///         stock.run(&branch.last.join("; ")).await?;
-    ///         Ok::<_, std::io::Error>(())
-    ///     })
-    ///     .await?;
-    /// # let _ = committed;
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// This call does not see your connections. After an early return, a pool can get one back inside its transaction, and
+    /// then loses the writes of its next users. Use the crate `triumvir`, whose transactions own their connections.
     ///
     /// If `work` returns an error, the participants undo at once what it has prepared, and this
-    /// call fails, unless the work has called [`Attempt::retry`]. If this future is dropped, or the
+    /// call fails, unless the work has called [`Attempt::retry`]. They also do if this future is dropped during the work. If the
     /// process dies, the participants undo the work after half a minute (their setting
     /// `--orphan-after`).
     ///
@@ -222,7 +214,9 @@ impl Client {
         let first = self.replicas().ids.draw();
         let mut attempt = Attempt::new(first, 1, down.clone());
         loop {
+            let mut unfinished = UndoOnDrop(Some((self.clone(), attempt.clone())));
             let done = work(attempt.clone()).await;
+            unfinished.0.take();
             if let Some(down) = attempt.blocked() {
                 self.undo(&attempt).await;
                 return Err(CommitError::Refused(down).into());
@@ -230,7 +224,7 @@ impl Client {
             let pause = pauses.next().unwrap_or_default();
             let in_time = Instant::now() + pause + min_time < deadline;
             match done {
-                Ok(()) => match self.commit_attempt(&attempt, first, deadline).await {
+                Ok(()) => match self.commit_attempt(&attempt, first).await {
                     Ok(committed) => {
                         let attempts = attempt.number;
                         return Ok(Committed {
@@ -271,7 +265,6 @@ impl Client {
         &self,
         attempt: &Attempt,
         first: TxnId,
-        deadline: Instant,
     ) -> Result<Committed, CommitError> {
         let mut transaction = self.transaction().fresh_id(attempt.txn);
         if attempt.txn != first {
@@ -280,7 +273,7 @@ impl Client {
         for (participant, part) in attempt.parts() {
             transaction = transaction.at(participant, part);
         }
-        transaction.deadline(deadline.into_std()).commit().await
+        transaction.commit().await
     }
 
     /// Makes the participants undo the work that the attempt has prepared. If this call fails, the

@@ -15,7 +15,7 @@ use super::flow::Flow;
 use super::{SagaPlan, Sagas, Stub, millis};
 use crate::call::CallError;
 use crate::stub::unreadable;
-use crate::{Attempt, Client, CommitError, Committed, Outcome, OutcomeReport, commit};
+use crate::{Attempt, Client, CommitError, Committed, OutcomeReport, commit};
 
 /// One attempt at a saga's step. It is also an [`Attempt`], which collects the parts. A call has none.
 #[derive(Clone, Debug)]
@@ -256,26 +256,7 @@ impl StepAttempt {
             true => CommitError::unknown(txn, error.last),
             false => CommitError::Refused(error.last),
         })?;
-        let ended =
-            commit::read(response, txn).map_err(|last| CommitError::Unknown { txn, last })?;
-        let attempts = self.number();
-        match ended.outcome {
-            _ if !ended.otherwise.is_empty() => Err(CommitError::EndedOtherwise {
-                txn,
-                parts: ended.otherwise,
-            }),
-            Outcome::Committed => Ok(Committed {
-                txn,
-                attempts,
-                results: ended.results,
-                applying: ended.applying,
-            }),
-            Outcome::Aborted(cause) => Err(CommitError::Aborted {
-                txn,
-                cause,
-                attempts,
-            }),
-        }
+        commit::conclude(response, txn, self.number())
     }
 
     /// Gives the attempt up, unless it has committed. Its participants roll back what is prepared.

@@ -1,7 +1,9 @@
 //! A worker that runs one attempt after the other, and keeps their leases.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -20,6 +22,7 @@ impl Sagas<'_> {
     /// Runs one attempt after the other, and commits each with the result of `work`. Spawn as many workers as you need.
     /// It outlasts outages, and returns only if the cluster refuses the plan or the certificate. If its token is refused, it
     /// waits for a new one. You may drop it at any time. The future of `work` is dropped when the cluster has taken its attempt back.
+    /// A panic in `work` fails only that attempt.
     pub async fn work<F>(self, plan: &SagaPlan, mut work: impl FnMut(StepAttempt) -> F) -> Failure
     where
         F: Future<Output = Result<Value, StepError>>,
@@ -42,7 +45,10 @@ impl Sagas<'_> {
             let mut next = claimed.attempt;
             while let Some(wire) = next {
                 next = match self.read_attempt(wire).await {
-                    Ok(step) => self.perform(plan, &step, work(step.clone())).await,
+                    Ok(step) => {
+                        let begun = catch_unwind(AssertUnwindSafe(|| work(step.clone())));
+                        self.perform(plan, &step, unless_panicked(begun)).await
+                    }
                     Err(failure) if self.waits_for_token(&failure).await => None,
                     Err(failure) => return failure,
                 };
@@ -111,6 +117,18 @@ impl Sagas<'_> {
         }
         next
     }
+}
+
+/// Awaits the work of a step, and makes a failure of its panic.
+async fn unless_panicked(
+    begun: std::thread::Result<impl Future<Output = Result<Value, StepError>>>,
+) -> Result<Value, StepError> {
+    let ended = async { AssertUnwindSafe(begun?).catch_unwind().await };
+    ended.await.unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied());
+        Err(format!("the step panicked: {}", text.unwrap_or("without a message")).into())
+    })
 }
 
 /// Returns when the attempt is lost.
