@@ -23,6 +23,7 @@ mod process;
 mod python;
 mod references;
 mod release;
+mod rust;
 mod scratch;
 mod servers;
 mod simulate;

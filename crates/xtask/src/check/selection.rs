@@ -17,6 +17,7 @@ const JAVA: &str = "java";
 const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(/^readme::|^clients::(plain|defaults)::python|programs::python_/)";
 const GO: &str = "test(/^clients::languages::(go_|together::|parts::go|careless::go)/) | test(/^clients::(plain|defaults)::go|programs::go_/)";
 const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node|careless::node)/) | test(/^clients::(plain|defaults)::node|programs::node_/)";
+const RUST: &str = "test(/^clients::(rust::|grpc_examples::|languages::careless::rust)/)";
 const README: &str = "test(/^readme::/)";
 /// The tests that run the files in `docs/examples`, or programs that import them.
 const EXAMPLES: &str = "test(/^(clients::(python|languages)|brokers::(example|receiving|shipping)|core::service|databases::(postgres::(example|frameworks)|mariadb::point)|operations::(chaos::kinds|conformance))::/)";
@@ -45,7 +46,8 @@ const ROWS: &[(&str, &[&str])] = &[
     ("clients/go/", &[GO]),
     ("clients/node/", &[NODE]),
     ("clients/java/", &[JAVA]),
-    ("clients/answers.json", &[PYTHON, GO, NODE, JAVA]),
+    ("clients/rust/", &[RUST]),
+    ("clients/answers.json", &[PYTHON, GO, NODE, JAVA, RUST]),
 
     ("tests/released/634e3262/Shop.java", &[JAVA]),
     ("tests/released/ebf3a2f2/Shop.java", &[JAVA]),
@@ -55,6 +57,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("deploy/", &["test(/^operations::(deploy|helm|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),
 
     ("docs/examples/README.md", &[]),
+    ("docs/examples/grpc/", &[RUST]),
     ("docs/examples/", &[EXAMPLES, README, JAVA]),
     ("docs/errors/", &["package(=triumvir-wire)"]),
     ("docs/run/alerts.md", &["test(/^operations::deploy::/)"]),

@@ -8,7 +8,7 @@ use crate::steps::Steps;
 use crate::test::first;
 use crate::{
     build, chaos_mutants, deny, go, interfaces, java, model, node, python, references, release,
-    simulate, tidy, tools,
+    rust, simulate, tidy, tools,
 };
 
 #[derive(Deserialize, Clone, Copy, PartialEq, Debug, clap::ValueEnum)]
@@ -60,6 +60,7 @@ fn lints(table: &Table, steps: &mut Steps) {
             .and(go::check())
             .and(node::check())
             .and(java::check())
+            .and(rust::check())
     });
     steps.run("format", build::check_format);
     steps.run("tidy", tidy::run);

@@ -1,0 +1,165 @@
+//! A transaction's work on one connection.
+
+mod dialect;
+mod mysql;
+mod once;
+mod open;
+mod postgres;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use triumvir_client::{Part, TxnId};
+
+pub(crate) use self::once::Message;
+pub(crate) use self::open::Checked;
+use crate::driver::{Cause, Classify, Session};
+use crate::{Error, Isolation};
+
+/// After this time, the connection is closed instead. A statement of the work may still be running.
+const ROLLBACK_MAX: Duration = Duration::from_secs(1);
+const SWALLOWED: &str =
+    "a statement has failed, and the work went on. To go on after an error, use `tx.savepoint`";
+
+/// What the statements of a branch depend on.
+pub(crate) struct Terms {
+    pub(crate) name: Arc<str>,
+    pub(crate) txn: TxnId,
+    pub(crate) isolation: Option<Isolation>,
+}
+
+/// It rolls back when it is dropped.
+pub(crate) struct Branch {
+    pub(crate) terms: Terms,
+    /// `None` once the branch has ended.
+    pub(crate) session: Option<Box<dyn Session>>,
+    checked: Arc<Checked>,
+    classify: Classify,
+    savepoints: usize,
+    /// The error of a statement, which no rollback to a savepoint has taken back.
+    failure: Option<String>,
+}
+
+impl Branch {
+    fn session(&mut self) -> &mut dyn Session {
+        self.session
+            .as_deref_mut()
+            .expect("each end consumes the branch")
+    }
+
+    /// Gives the branch as many savepoints as its transaction has.
+    pub(crate) async fn deepen(&mut self, depth: usize) -> Result<(), Error> {
+        while self.savepoints < depth {
+            self.execute(&format!("SAVEPOINT triumvir_{}", self.savepoints + 1))
+                .await?;
+            self.savepoints += 1;
+        }
+        Ok(())
+    }
+
+    /// Ends the savepoint at `depth`, if the branch was used in it.
+    pub(crate) async fn leave(&mut self, depth: usize, keeps_work: bool) -> Result<(), Error> {
+        if self.savepoints < depth {
+            return Ok(());
+        }
+        let mut statements = format!("RELEASE SAVEPOINT triumvir_{depth}");
+        if !keeps_work {
+            statements = format!("ROLLBACK TO SAVEPOINT triumvir_{depth}; {statements}");
+            self.session().take_failure();
+            self.failure = None;
+        }
+        self.savepoints = depth - 1;
+        self.execute(&statements).await
+    }
+
+    async fn execute(&mut self, statements: &str) -> Result<(), Error> {
+        self.check_failure()?;
+        let done = self.session().execute(statements).await;
+        done.map_err(|error| self.explain(error))
+    }
+
+    fn check_failure(&mut self) -> Result<(), Error> {
+        self.failure = self
+            .failure
+            .take()
+            .or_else(|| self.session().take_failure());
+        match &self.failure {
+            Some(error) => Err(Error::mistake(
+                &self.terms.name,
+                format!("{SWALLOWED}. Its error: {error}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the part for the commit request. With `is_prompt`, that request must follow at once.
+    pub(crate) async fn prepare(mut self, is_prompt: bool) -> Result<Part, Error> {
+        self.check_failure()?;
+        let checked = self.checked.clone();
+        if let Some(query) = checked.dialect.mistake_query(&self.terms) {
+            let found = self.session().query(query).await;
+            if let Some(mistake) = found.map_err(|error| self.explain(error))? {
+                return Err(Error::mistake(&self.terms.name, mistake));
+            }
+        }
+        let (statements, part) = checked.dialect.prepare(&self.terms, is_prompt);
+        let mut session = self.session.take().expect("each end consumes the branch");
+        let prepared = match checked.dialect.must_disconnect() {
+            true => session.execute(&statements).await,
+            false => session.end(&statements).await,
+        };
+        prepared.map(|()| part).map_err(|error| self.explain(error))
+    }
+
+    pub(crate) async fn roll_back(mut self) {
+        self.rollback().await;
+    }
+
+    /// Keeps the connection from its pool. The server rolls back.
+    pub(crate) fn close(mut self) {
+        self.session = None;
+    }
+
+    fn rollback(&mut self) -> impl Future<Output = ()> + use<> {
+        let (session, statements) = (
+            self.session.take(),
+            self.checked.dialect.rollback(&self.terms),
+        );
+        async move {
+            if let Some(session) = session {
+                // After a failure the connection is closed, which rolls back, too.
+                let _ = tokio::time::timeout(ROLLBACK_MAX, session.end(&statements)).await;
+            }
+        }
+    }
+
+    /// Names the mistake that the error of one of our own statements stands for.
+    fn explain(&self, error: anyhow::Error) -> Error {
+        let name = &self.terms.name;
+        let Some(Cause::State(state)) = Cause::of(&error, self.classify) else {
+            return Error::Work(error);
+        };
+        match &*state {
+            "25P02" => Error::mistake(name, SWALLOWED),
+            // The guard or a savepoint is gone.
+            "34000" | "25P01" | "3B001" if !self.checked.dialect.is_fenced() => {
+                Error::Leaked(name.to_string())
+            }
+            "34000" | "25P01" | "3B001" => Error::mistake(
+                name,
+                "the work has sent COMMIT or ROLLBACK. Return `Ok` or an error instead",
+            ),
+            _ => Error::Work(error),
+        }
+    }
+}
+
+impl Drop for Branch {
+    fn drop(&mut self) {
+        if self.session.is_some()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(self.rollback());
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The statements for MariaDB and MySQL. These servers refuse COMMIT and ROLLBACK in an XA transaction.
+
+use triumvir_client::{Branch as Statements, Part};
+
+use super::Terms;
+use super::dialect::{Dialect, hex};
+use crate::cluster::Identity;
+use crate::driver::Session;
+
+/// Five seconds replace the server's default, as in PostgreSQL.
+const LOCK_TIMEOUT: &str = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = \
+    CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)";
+const RESTORE: &str = "SET innodb_lock_wait_timeout = CAST(@triumvir_timeout AS UNSIGNED)";
+
+pub(super) struct MySql {
+    is_mariadb: bool,
+    /// An assignment that fails in another database.
+    assertion: String,
+}
+
+impl MySql {
+    pub(super) async fn ask(
+        session: &mut dyn Session,
+        identity: &Identity,
+    ) -> anyhow::Result<Self> {
+        // Only MariaDB reads the comment.
+        let server = session
+            .query("SELECT COALESCE(/*M! 'mariadb', */ 'mysql')")
+            .await?;
+        let (query, value) = (&identity.query, hex(identity.value.as_bytes()));
+        Ok(Self {
+            is_mariadb: server.as_deref() == Some("mariadb"),
+            assertion: format!(
+                "sql_warnings = IF(CAST(({query}) AS BINARY) = x'{value}', @@sql_warnings, 2)"
+            ),
+        })
+    }
+}
+
+impl Dialect for MySql {
+    fn begin(&self, terms: &Terms) -> String {
+        let mut all = vec![format!("{LOCK_TIMEOUT}, {}", self.assertion)];
+        // Without autocommit, the assertion has begun a transaction.
+        all.push("ROLLBACK AND NO CHAIN".to_owned());
+        all.extend(
+            terms
+                .isolation
+                .map(|level| format!("SET TRANSACTION {}", level.sql())),
+        );
+        all.extend(Statements::mysql(&terms.name, terms.txn).first);
+        all.join("; ")
+    }
+
+    fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part) {
+        let mut last = Statements::mysql_with(&terms.name, terms.txn, is_prompt).last;
+        // After the marker, which may wait for a lock.
+        last.insert(1, RESTORE.to_owned());
+        (last.join("; "), Part::Prepared(Vec::new()))
+    }
+
+    fn rollback(&self, terms: &Terms) -> String {
+        let rollback = Statements::mysql(&terms.name, terms.txn).rollback;
+        format!("{}; {RESTORE}", rollback.join("; "))
+    }
+
+    fn must_disconnect(&self) -> bool {
+        self.is_mariadb
+    }
+}

@@ -1,0 +1,106 @@
+//! Begins a branch, but only in the participant's database. Work in any other would stay prepared for ever.
+
+use std::sync::Arc;
+
+use triumvir_client::TxnId;
+
+use super::dialect::Dialect;
+use super::mysql::MySql;
+use super::postgres::Postgres;
+use super::{Branch, Terms};
+use crate::cluster::{Cluster, Identity};
+use crate::driver::{Cause, Driver, Server, Session as _};
+use crate::{Database, Error, lock};
+
+/// A pool leads to the database with this identity.
+pub(crate) struct Checked {
+    identity: Arc<Identity>,
+    pub(super) dialect: Box<dyn Dialect>,
+}
+
+impl Branch {
+    pub(crate) async fn open<D: Driver>(
+        cluster: &Cluster,
+        database: &Database<D>,
+        txn: TxnId,
+    ) -> Result<Self, Error> {
+        let name = &database.name;
+        let identity = cluster.identity(name).await?;
+        let known = lock(&database.checked).clone();
+        let checked = match known.filter(|known| known.identity == identity) {
+            Some(checked) => checked,
+            None => check(cluster, database).await?,
+        };
+        let terms = Terms {
+            name: name.clone(),
+            txn,
+            isolation: database.isolation,
+        };
+        let session = database.pool.begin(&checked.dialect.begin(&terms)).await;
+        let session = session.map_err(|error| match Cause::of(&error, D::cause) {
+            Some(cause) if cause.is_wrong_value() || cause.is("25P02", &[]) => {
+                *lock(&database.checked) = None;
+                Error::Conflict(format!(
+                    "{name}: the server has changed, or the connection had an open transaction"
+                ))
+            }
+            _ => Error::Work(error),
+        })?;
+        Ok(Self {
+            terms,
+            session: Some(Box::new(session)),
+            checked,
+            classify: D::cause,
+            savepoints: 0,
+            failure: None,
+        })
+    }
+}
+
+async fn check<D: Driver>(
+    cluster: &Cluster,
+    database: &Database<D>,
+) -> Result<Arc<Checked>, Error> {
+    let name = &database.name;
+    // The database may have moved since the last answer.
+    let identity = cluster.ask_identity(name).await?;
+    if identity.server != D::SERVER {
+        return Err(Error::mistake(
+            name,
+            "its pool is for another kind of server",
+        ));
+    }
+    let (found, dialect) = ask(&*database.pool, &identity).await.map_err(Error::Work)?;
+    if found != identity.value {
+        let rights = match D::SERVER {
+            Server::Postgres => "",
+            Server::MySql => ", and that its user may insert into triumvir_branch",
+        };
+        let expected = &identity.value;
+        let text = format!(
+            "its pool leads to {found}, but the cluster to {expected}. Check the pool's URL{rights}"
+        );
+        return Err(Error::mistake(name, text));
+    }
+    let checked = Arc::new(Checked { identity, dialect });
+    *lock(&database.checked) = Some(checked.clone());
+    Ok(checked)
+}
+
+async fn ask<D: Driver>(
+    pool: &D,
+    identity: &Identity,
+) -> anyhow::Result<(String, Box<dyn Dialect>)> {
+    let mut session = Box::new(pool.begin("START TRANSACTION").await?);
+    let query = format!("SELECT COALESCE(({}), 'no database')", identity.query);
+    let found = session.query(&query).await?.unwrap_or_default();
+    let dialect: Box<dyn Dialect> = match D::SERVER {
+        Server::Postgres => Box::new(Postgres::ask(&mut *session).await?),
+        Server::MySql => Box::new(MySql::ask(&mut *session, identity).await?),
+    };
+    // A connection to the former place of a database that has moved must not stay in the pool.
+    if found == identity.value {
+        session.end("ROLLBACK").await?;
+    }
+    Ok((found, dialect))
+}

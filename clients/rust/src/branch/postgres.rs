@@ -1,0 +1,118 @@
+//! The statements for PostgreSQL.
+//!
+//! The guard makes the server refuse a stray COMMIT. But that error ends the transaction, as a stray ROLLBACK does, and this
+//! crate does not see the work's statements. So the session also gets the *fence*: it is read-only, except for the branch.
+
+use anyhow::Context as _;
+use triumvir_client::{Branch as Statements, Part};
+use triumvir_wire::document::prepared::COMMIT_FOLLOWS;
+
+use super::Terms;
+use super::dialect::Dialect;
+use crate::Isolation;
+use crate::driver::Session;
+
+/// Tells one database in one run of a server from all others. It costs less than the identity, which reads a file.
+const PLACE: &str =
+    "encode(timestamptz_send(pg_postmaster_start_time()) || namesend(current_database()), 'hex')";
+const FENCE: &str = "default_transaction_read_only";
+/// Has the session's own value meanwhile. Without one, the session must follow the server's again, which may change.
+const OWN: &str = "triumvir.read_only";
+/// No database sees a deadlock that spans two of them. Only a timeout ends it.
+const LOCK_TIMEOUT: &str =
+    "CASE current_setting('lock_timeout') WHEN '0' THEN set_config('lock_timeout', '5s', true) END";
+/// Without this, a long statement keeps its locks after its connection is closed.
+const WATCH_CLIENT: &str = "client_connection_check_interval";
+/// The guard has taken the snapshot before any lock.
+const LATE_LOCK: &str = "SELECT 'at this isolation level, the work would read rows from before its LOCK TABLE. \
+    Use Isolation::ReadCommitted'::text FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' \
+    AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1";
+
+#[derive(serde::Deserialize)]
+pub(super) struct Postgres {
+    place: String,
+    is_fenced: bool,
+    can_watch_client: bool,
+    keeps_snapshot: bool,
+}
+
+impl Postgres {
+    pub(super) async fn ask(session: &mut dyn Session) -> anyhow::Result<Self> {
+        // Behind a pooler, the fence could stay for other clients. A pooler does not pass on the encoding that every
+        // driver names in its first message. The default shows that one, even after a SET.
+        session
+            .execute("SET LOCAL client_encoding TO DEFAULT")
+            .await?;
+        let query = format!(
+            "SELECT json_build_object('place', {PLACE}, \
+             'is_fenced', bool_or(name = 'client_encoding' AND source = 'client'), \
+             'can_watch_client', bool_or(name = '{WATCH_CLIENT}' AND setting = '0') AND version() ~ 'linux', \
+             'keeps_snapshot', current_setting('default_transaction_isolation') !~ '^read')::text FROM pg_settings"
+        );
+        let answer = session.query(&query).await?.context("no row")?;
+        Ok(serde_json::from_str(&answer)?)
+    }
+
+    fn unfence(&self) -> String {
+        match self.is_fenced {
+            // With NULL, `set_config` resets the setting.
+            true => {
+                format!("SELECT set_config('{FENCE}', nullif(current_setting('{OWN}'), ''), false)")
+            }
+            false => String::new(),
+        }
+    }
+}
+
+impl Dialect for Postgres {
+    fn begin(&self, terms: &Terms) -> String {
+        let level = terms.isolation.map_or("", Isolation::sql);
+        // The times differ if the pool has handed out a connection inside a transaction.
+        let on = format!(
+            "CASE WHEN now() = statement_timestamp() AND {PLACE} = '{}' THEN 'on' \
+             ELSE 'another server, or an open transaction' END",
+            self.place
+        );
+        let fence = match self.is_fenced {
+            // The chained transaction may write if the first one could.
+            true => format!(
+                "SELECT set_config('{OWN}', nullif(current_setting('{FENCE}'), set_config('{FENCE}', NULL, false)), false), \
+                 set_config('{FENCE}', {on}, false); COMMIT AND CHAIN"
+            ),
+            false => format!("SELECT set_config('{FENCE}', {on}, true)"),
+        };
+        let watch = match self.can_watch_client {
+            true => format!(", set_config('{WATCH_CLIENT}', '1s', true)"),
+            false => String::new(),
+        };
+        let guard = Statements::postgres(&terms.name, terms.txn, "")
+            .first
+            .join("; ");
+        format!("BEGIN {level}; {fence}; {guard}; SELECT {LOCK_TIMEOUT}{watch}")
+    }
+
+    fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part) {
+        let piece = is_prompt.then_some(COMMIT_FOLLOWS);
+        let last = Statements::postgres(&terms.name, terms.txn, piece.unwrap_or_default()).last;
+        let part = Part::Prepared(piece.map(str::to_owned).into_iter().collect());
+        (format!("{}; {}", self.unfence(), last.join("; ")), part)
+    }
+
+    fn rollback(&self, _: &Terms) -> String {
+        // Without a transaction of its own, the change would be part of one that a driver begins in the same message.
+        format!("ROLLBACK; BEGIN; {}; COMMIT", self.unfence())
+    }
+
+    fn mistake_query(&self, terms: &Terms) -> Option<&'static str> {
+        let keeps_snapshot = terms
+            .isolation
+            .map(|level| level != Isolation::ReadCommitted);
+        keeps_snapshot
+            .unwrap_or(self.keeps_snapshot)
+            .then_some(LATE_LOCK)
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.is_fenced
+    }
+}

@@ -1,0 +1,137 @@
+//! What the cluster has recently said: its time, and the identities of its databases.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use triumvir_client::{Client, Code, Failure, TxnId, draw_txn};
+use triumvir_wire::ids;
+
+use crate::driver::Server;
+use crate::{Error, lock};
+
+/// For so long, an answer is used again. So no work begins for longer after an outage has become known.
+const FRESH: Duration = Duration::from_secs(1);
+/// Before the work, the application can be told soon.
+const BEGIN_MAX: Duration = Duration::from_secs(10);
+/// Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
+const ABORT_MAX: Duration = Duration::from_secs(3);
+/// The bits of a UUIDv7 below its time.
+const RANDOM_BITS: u32 = 80;
+
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    pub(crate) client: Client,
+    pub(crate) patience: Duration,
+    /// The cluster's time in milliseconds, and when it was read. The clock of this machine may be wrong.
+    clock: Mutex<Option<(u64, Instant)>>,
+    identities: Mutex<HashMap<String, (Arc<Identity>, Instant)>>,
+}
+
+/// How to recognise a participant's database.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Identity {
+    pub(crate) server: Server,
+    pub(crate) query: String,
+    pub(crate) value: String,
+}
+
+impl Cluster {
+    pub(crate) fn new(client: Client, patience: Duration) -> Self {
+        Self {
+            client,
+            patience,
+            clock: Mutex::default(),
+            identities: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn new_id(&self) -> Result<TxnId, Error> {
+        let clock = lock(&self.clock).filter(|(_, read)| read.elapsed() < FRESH);
+        let Some((millis, read)) = clock else {
+            return self.begin(Vec::new()).await.map(|(txn, _)| txn);
+        };
+        let millis = u128::from(millis) + read.elapsed().as_millis();
+        let random = draw_txn().as_u128() & ((1 << RANDOM_BITS) - 1);
+        Ok(TxnId::from_u128(millis << RANDOM_BITS | random))
+    }
+
+    /// Makes the next transaction ask before it begins any work.
+    pub(crate) fn doubt(&self) {
+        *lock(&self.clock) = None;
+    }
+
+    /// Fails if one of the participants is down.
+    pub(crate) async fn begin(
+        &self,
+        participants: Vec<String>,
+    ) -> Result<(TxnId, Vec<triumvir_wire::v1::BranchStatements>), Error> {
+        let client = self.client.with_timeout(self.patience.min(BEGIN_MAX));
+        let begun = client.begin(participants).await.map_err(|mut failure| {
+            if matches!(failure.code, Code::Transport | Code::Unreachable) {
+                failure.detail +=
+                    "; the addresses must be the gRPC ports of the replicas, such as 7401";
+            }
+            Error::of_call(failure)
+        })?;
+        let txn =
+            ids::txn("txn", &begun.txn).map_err(|error| Error::of_call(Failure::from(error)))?;
+        *lock(&self.clock) = Some((txn.millis(), Instant::now()));
+        Ok((txn, begun.participants))
+    }
+
+    pub(crate) async fn identity(&self, name: &str) -> Result<Arc<Identity>, Error> {
+        let known = lock(&self.identities).get(name).cloned();
+        match known {
+            Some((identity, read)) if read.elapsed() < FRESH => Ok(identity),
+            _ => self.ask_identity(name).await,
+        }
+    }
+
+    pub(crate) async fn ask_identity(&self, name: &str) -> Result<Arc<Identity>, Error> {
+        let said = self
+            .begin(vec![name.to_owned()])
+            .await?
+            .1
+            .pop()
+            .unwrap_or_default();
+        let server = match &*said.kind {
+            "postgres" => Server::Postgres,
+            "mariadb" => Server::MySql,
+            kind => {
+                return Err(Error::mistake(
+                    name,
+                    format!("a participant of the kind {kind} needs `tx.add`"),
+                ));
+            }
+        };
+        let mut identities = lock(&self.identities);
+        let identity = match identities.get(name) {
+            _ if !said.identity.is_empty() => Arc::new(Identity {
+                server,
+                query: said.identity_query,
+                value: said.identity,
+            }),
+            // This replica has no session with the adapter at the moment.
+            Some((known, _)) => known.clone(),
+            None => {
+                let detail = format!("the adapter of {name} has not identified its database yet");
+                return Err(Error::Unavailable(Failure::new(
+                    Code::ParticipantAway,
+                    detail,
+                )));
+            }
+        };
+        identities.insert(name.to_owned(), (identity.clone(), Instant::now()));
+        Ok(identity)
+    }
+
+    /// Has these participants roll back what is prepared. If that fails, they do so after their own timeout.
+    pub(crate) async fn abort(&self, txn: TxnId, participants: &[String]) {
+        let client = self.client.with_timeout(ABORT_MAX);
+        if let Err(failure) = client.abort_at(txn, participants).await {
+            tracing::debug!(%txn, %failure, "the abort was not confirmed");
+        }
+    }
+}

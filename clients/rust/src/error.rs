@@ -1,0 +1,107 @@
+//! Why a transaction has not committed.
+
+use std::fmt::{Debug, Display};
+
+use triumvir_client::{CommitError, Failure, TxnId};
+
+/// The error of a transaction. Only after [`Unknown`](Self::Unknown) and [`Leaked`](Self::Leaked) may any of its work be
+/// committed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// Your function or its driver has returned this error. [`Error::downcast`] gives it back.
+    #[error(transparent)]
+    Work(anyhow::Error),
+    /// The work has made a mistake, which the text names.
+    #[error("nothing is committed: {0}")]
+    NotPrepared(String),
+    /// A transaction with the same [`once`](crate::Tx::once) has committed before.
+    #[error("this message was handled before")]
+    AlreadyDone,
+    /// The cluster or a participant refuses. [`Error::word`] has a participant's reason.
+    #[error(transparent)]
+    Refused(Box<CommitError>),
+    /// The abort is transient, but the patience has ended.
+    #[error("nothing is committed, and a retry can help: {0}")]
+    Conflict(String),
+    /// No replica answers, or a participant is down.
+    #[error(transparent)]
+    Unavailable(Failure),
+    /// The work may be committed. Do not repeat it before `triumvir.client().decide(txn)` has told you.
+    #[error("{cause}")]
+    #[non_exhaustive]
+    Unknown {
+        /// The transaction.
+        txn: TxnId,
+        /// Why its outcome is not known.
+        cause: Box<CommitError>,
+    },
+    /// The work has ended its transaction in this database by a statement of its own, behind a pooler.
+    #[error(
+        "{0}: the work has sent COMMIT or ROLLBACK, so its later statements there may have committed by themselves"
+    )]
+    Leaked(String),
+    /// A setting cannot be used.
+    #[error("{0}")]
+    Settings(String),
+}
+
+impl Error {
+    /// The error of your function or of its driver, if it has the type `E`.
+    ///
+    /// # Errors
+    ///
+    /// This error again, if it is any other.
+    pub fn downcast<E: Display + Debug + Send + Sync + 'static>(self) -> Result<E, Self> {
+        match self {
+            Self::Work(error) => error.downcast().map_err(Self::Work),
+            other => Err(other),
+        }
+    }
+
+    /// The stable word with which a participant has refused, such as `sold-out`.
+    #[must_use]
+    pub fn word(&self) -> Option<&str> {
+        let Self::Refused(refusal) = self else {
+            return None;
+        };
+        match &**refusal {
+            CommitError::Aborted { cause, .. } => Some(cause.word()),
+            _ => None,
+        }
+    }
+
+    /// An error of this crate comes out of the work as it went in.
+    pub(crate) fn of_work(error: anyhow::Error) -> Self {
+        error.downcast().unwrap_or_else(Self::Work)
+    }
+
+    pub(crate) fn of_commit(error: CommitError) -> Self {
+        match error {
+            CommitError::Unknown { txn, .. } | CommitError::EndedOtherwise { txn, .. } => {
+                Self::Unknown {
+                    txn,
+                    cause: error.into(),
+                }
+            }
+            CommitError::Refused(failure) if failure.is_retryable() => Self::Unavailable(failure),
+            CommitError::Aborted { cause, .. } if cause.is_retryable() => {
+                Self::Conflict(cause.to_string())
+            }
+            refusal => Self::Refused(refusal.into()),
+        }
+    }
+
+    /// For a call before the commit request.
+    pub(crate) fn of_call(failure: Failure) -> Self {
+        Self::of_commit(
+            failure
+                .with_applied(triumvir_client::Applied::NotApplied)
+                .into(),
+        )
+    }
+
+    pub(crate) fn mistake(participant: &str, what: impl Display) -> Self {
+        Self::NotPrepared(format!("{participant}: {what}"))
+    }
+}

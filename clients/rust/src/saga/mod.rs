@@ -1,0 +1,227 @@
+//! Sagas whose steps have typed values, and use registered databases. The plain client's worker runs them.
+
+mod step;
+
+use std::collections::HashMap;
+
+use futures::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use triumvir_client::{Code, Failure, SagaDescription, SagaPlan, SagaStep, StepAttempt, StepError};
+
+pub use self::step::Step;
+use self::step::Stop;
+use crate::transaction::{Attempt, call_hooks};
+use crate::{Error, Triumvir, Tx};
+
+type Running<'a> = BoxFuture<'a, anyhow::Result<Option<Value>>>;
+
+enum Function<'a, I> {
+    Transaction(Box<dyn Fn(Tx<'a>, Step<I>) -> Running<'a> + Send + Sync + 'a>),
+    Call(Box<dyn Fn(Step<I>) -> Running<'a> + Send + Sync + 'a>),
+}
+
+/// A kind of saga with the input `I`. A program that only starts sagas declares no steps.
+#[must_use]
+pub struct Saga<'a, I> {
+    triumvir: &'a Triumvir,
+    kind: String,
+    steps: Vec<SagaStep>,
+    /// The name of the last step that has a function.
+    last: String,
+    /// By the step's name, and whether it is the compensation.
+    functions: HashMap<(String, bool), Function<'a, I>>,
+}
+
+impl Triumvir {
+    /// Declares the sagas of this kind.
+    pub fn saga<I>(&self, kind: &str) -> Saga<'_, I> {
+        Saga {
+            triumvir: self,
+            kind: kind.to_owned(),
+            steps: Vec::new(),
+            last: String::new(),
+            functions: HashMap::new(),
+        }
+    }
+}
+
+impl<I: Serialize> Saga<'_, I> {
+    /// Starts the saga with this key, unless it exists.
+    ///
+    /// # Errors
+    ///
+    /// The cluster has refused or not answered. It is safe to repeat the call.
+    pub async fn start(&self, key: &str, input: &I) -> Result<SagaDescription, Failure> {
+        let input = serde_json::to_string(input)
+            .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
+        let name = format!("{}/{key}", self.kind);
+        self.triumvir.client().sagas().start(&name, input).await
+    }
+}
+
+impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
+    /// Adds a step that is a transaction. Its work commits exactly once, together with its result.
+    pub fn step<T: Serialize, F>(
+        self,
+        name: &str,
+        work: impl Fn(Tx<'a>, Step<I>) -> F + Send + Sync + 'a,
+    ) -> Self
+    where
+        F: Future<Output = anyhow::Result<T>> + Send + 'a,
+    {
+        let function = Function::Transaction(Box::new(move |tx, step| running(work(tx, step))));
+        self.then(SagaStep::step(name)).forward(name, function)
+    }
+
+    /// Adds a step outside any transaction. It can run several times, always with the same `step.key`.
+    pub fn call<T: Serialize, F>(
+        self,
+        name: &str,
+        work: impl Fn(Step<I>) -> F + Send + Sync + 'a,
+    ) -> Self
+    where
+        F: Future<Output = anyhow::Result<T>> + Send + 'a,
+    {
+        let function = Function::Call(Box::new(move |step| running(work(step))));
+        self.then(SagaStep::call(name)).forward(name, function)
+    }
+
+    /// Gives the last [`step`](Self::step) its compensation.
+    ///
+    /// # Panics
+    ///
+    /// The last step is of another kind.
+    pub fn undo<F>(self, work: impl Fn(Tx<'a>, Step<I>) -> F + Send + Sync + 'a) -> Self
+    where
+        F: Future<Output = anyhow::Result<()>> + Send + 'a,
+    {
+        self.backward(Function::Transaction(Box::new(move |tx, step| {
+            running(work(tx, step))
+        })))
+    }
+
+    /// Gives the last [`call`](Self::call) its compensation.
+    ///
+    /// # Panics
+    ///
+    /// The last step is of another kind.
+    pub fn undo_call<F>(self, work: impl Fn(Step<I>) -> F + Send + Sync + 'a) -> Self
+    where
+        F: Future<Output = anyhow::Result<()>> + Send + 'a,
+    {
+        self.backward(Function::Call(Box::new(move |step| running(work(step)))))
+    }
+
+    /// Adds a step that has no function here: [`SagaStep::wait`], [`SagaStep::join`] or [`SagaStep::elsewhere`].
+    pub fn then(mut self, step: SagaStep) -> Self {
+        self.steps.push(step);
+        self.last.clear();
+        self
+    }
+
+    /// Changes the settings of the last step, such as its retry policy.
+    ///
+    /// # Panics
+    ///
+    /// There is no step yet.
+    pub fn with(mut self, change: impl FnOnce(SagaStep) -> SagaStep) -> Self {
+        let last = self.steps.pop().expect("`with` must follow a step");
+        self.steps.push(change(last));
+        self
+    }
+
+    fn forward(mut self, name: &str, function: Function<'a, I>) -> Self {
+        self.last = name.to_owned();
+        self.functions.insert((name.to_owned(), false), function);
+        self
+    }
+
+    fn backward(mut self, function: Function<'a, I>) -> Self {
+        let forward = self.functions.get(&(self.last.clone(), false));
+        let fits = forward.map(std::mem::discriminant) == Some(std::mem::discriminant(&function));
+        assert!(
+            fits,
+            "`undo` must follow `step`, and `undo_call` must follow `call`"
+        );
+        self.functions.insert((self.last.clone(), true), function);
+        self.with(SagaStep::undo)
+    }
+
+    /// Runs one attempt after the other. Run as many workers as you need, and drop them at any time. A panic fails only its
+    /// attempt. This returns only if the cluster refuses the plan or the certificate.
+    pub fn work(&self) -> BoxFuture<'_, Failure> {
+        self.work_with(|plan| plan)
+    }
+
+    /// The same, with settings of the plan, such as its version.
+    pub fn work_with(&self, change: impl FnOnce(SagaPlan) -> SagaPlan) -> BoxFuture<'_, Failure> {
+        let plan = change(SagaPlan::new(&self.kind, self.steps.clone()));
+        let sagas = self.triumvir.client().sagas();
+        Box::pin(async move { sagas.work(&plan, |attempt| self.perform(attempt)).await })
+    }
+
+    async fn perform(&self, attempt: StepAttempt) -> Result<Value, StepError> {
+        let error = match self.run(&attempt).await {
+            Ok(result) => return Ok(result),
+            Err(error @ Error::Leaked(_)) => return Err(StepError::Stuck(error.to_string())),
+            Err(error) => error,
+        };
+        match error.downcast()? {
+            Stop::Plain(why) => Err(why),
+            Stop::Fatal(why) => {
+                attempt.fail_for_good(&why).await?;
+                Err(why.into())
+            }
+        }
+    }
+
+    async fn run(&self, claimed: &StepAttempt) -> Result<Value, Error> {
+        let step = Step::new(claimed.clone()).map_err(Error::Work)?;
+        let work = match self.functions.get(&(claimed.step.clone(), claimed.undo)) {
+            Some(Function::Transaction(work)) => work,
+            Some(Function::Call(call)) => {
+                return Ok(call(step)
+                    .await
+                    .map_err(Error::of_work)?
+                    .unwrap_or_default());
+            }
+            None => {
+                return Err(Error::mistake(
+                    &claimed.step,
+                    "this worker has no function for it",
+                ));
+            }
+        };
+        let attempt = Attempt::of_step(
+            self.triumvir.cluster.clone(),
+            claimed.txn(),
+            claimed.number(),
+        );
+        let (result, done) = attempt.run(|tx| work(tx, step)).await?;
+        let result = result.ok_or(Error::AlreadyDone)?.unwrap_or_default();
+        let (prepared, ended) = done.prepare().await;
+        // The worker commits or aborts at these participants.
+        for (name, part) in prepared.parts {
+            claimed.at(&name, part);
+        }
+        ended?;
+        if !prepared.hooks.is_empty() {
+            // Hooks need the outcome. The worker sends the same request, and both get the same answer.
+            let (claimed, result) = (claimed.clone(), result.clone());
+            tokio::spawn(async move {
+                if claimed.commit(result).await.is_ok() {
+                    call_hooks(prepared.hooks).await;
+                }
+            });
+        }
+        Ok(result)
+    }
+}
+
+fn running<'a, T: Serialize>(
+    work: impl Future<Output = anyhow::Result<T>> + Send + 'a,
+) -> Running<'a> {
+    Box::pin(async move { step::write(work.await?) })
+}

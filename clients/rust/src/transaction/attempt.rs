@@ -1,0 +1,196 @@
+//! One run of the work, and what it has collected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use futures::future::{BoxFuture, join_all};
+use tokio::time::Instant;
+use triumvir_client::{Part, SagaSignal, TxnId};
+
+use super::Tx;
+use super::commit::Done;
+use crate::branch::Branch;
+use crate::cluster::Cluster;
+use crate::driver::{Cause, Classify};
+use crate::{Error, lock};
+
+/// The place of a database's branch. Whoever has the lock has the connection.
+pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Branch>>>;
+
+pub(crate) struct Attempt {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) id: TxnId,
+    /// Older work wins a conflict, so all attempts have the age of the first.
+    pub(super) first: TxnId,
+    pub(super) number: u32,
+    /// Whether the commit request follows the last PREPARE at once. False after an attempt that was too slow for that.
+    pub(super) is_prompt: AtomicBool,
+    began: Instant,
+    pub(super) used: Mutex<Used>,
+    /// `None` once the work has ended.
+    open: Mutex<Option<Open>>,
+}
+
+/// What the decision about a retry needs.
+#[derive(Default)]
+pub(super) struct Used {
+    pub(super) participants: BTreeSet<String>,
+    pub(super) drivers: Vec<Classify>,
+}
+
+#[derive(Default)]
+pub(super) struct Open {
+    pub(super) slots: BTreeMap<Arc<str>, Slot>,
+    pub(super) effects: Vec<Effect>,
+    /// For each open savepoint, how many of the effects are older.
+    pub(super) savepoints: Vec<usize>,
+    /// For each inner call that has not succeeded, the number of savepoints around it.
+    pub(super) unfinished: Vec<usize>,
+    /// Why the attempt cannot commit, whatever the work returns.
+    pub(super) doom: Option<Error>,
+    /// The branch in which `once` has found its row.
+    pub(super) duplicate: Option<Branch>,
+}
+
+/// What a transaction does beside its branches.
+pub(super) enum Effect {
+    Part(String, Part),
+    Start { saga: String, input: String },
+    Signal(SagaSignal),
+    Hook(BoxFuture<'static, ()>),
+    TraceParent(String),
+}
+
+/// Drops the branches of work that panics or is dropped, even if its `Tx` lives on.
+struct EndOnDrop<'a>(&'a Attempt);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        let open = lock(&self.0.open).take();
+        drop(open);
+    }
+}
+
+impl Attempt {
+    fn new(
+        cluster: Arc<Cluster>,
+        (id, first): (TxnId, TxnId),
+        number: u32,
+        is_prompt: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster,
+            id,
+            first,
+            number,
+            is_prompt: is_prompt.into(),
+            began: Instant::now(),
+            used: Mutex::default(),
+            open: Mutex::new(Some(Open::default())),
+        })
+    }
+
+    pub(super) fn first(cluster: Arc<Cluster>, id: TxnId) -> Arc<Self> {
+        Self::new(cluster, (id, id), 1, true)
+    }
+
+    pub(crate) fn of_step(cluster: Arc<Cluster>, id: TxnId, number: u32) -> Arc<Self> {
+        Self::new(cluster, (id, id), number, number == 1)
+    }
+
+    pub(super) fn next(&self, id: TxnId) -> Arc<Self> {
+        let is_prompt = self.is_prompt.load(Ordering::Relaxed);
+        Self::new(
+            self.cluster.clone(),
+            (id, self.first),
+            self.number + 1,
+            is_prompt,
+        )
+    }
+
+    pub(super) fn while_open<T>(
+        &self,
+        change: impl FnOnce(&mut Open) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let ended = || Error::NotPrepared("the transaction has ended before this work".to_owned());
+        change(lock(&self.open).as_mut().ok_or_else(ended)?)
+    }
+
+    /// Returns what to commit. There is no value for a message that was handled before.
+    pub(crate) async fn run<'a, T, F>(
+        self: &Arc<Self>,
+        work: impl FnOnce(Tx<'a>) -> F,
+    ) -> Result<(Option<T>, Done), Error>
+    where
+        F: Future<Output = anyhow::Result<T>>,
+    {
+        let _end = EndOnDrop(self);
+        let ended = Tx::call(self.clone(), 0, work).await;
+        let mut open = lock(&self.open).take().unwrap_or_default();
+        let (branches, mistake) = open.take_branches();
+        if let Some(branch) = open.duplicate {
+            // The row may be missing on a standby server. It is durable once the cluster has committed a later branch
+            // there, which has no work. Drivers hide the warning by which a plain COMMIT could prove that.
+            join_all(branches.into_iter().map(Branch::roll_back)).await;
+            return Ok((None, Done::new(self.clone(), vec![branch], Vec::new())));
+        }
+        let error = match (ended, open.doom, mistake) {
+            (Ok(value), None, None) => {
+                return Ok((Some(value), Done::new(self.clone(), branches, open.effects)));
+            }
+            (_, Some(error), _) | (Err(error), ..) | (.., Some(error)) => error,
+        };
+        match self.cause(&error).is_some_and(|it| it.is_read_only()) {
+            true => branches.into_iter().for_each(Branch::close),
+            false => _ = join_all(branches.into_iter().map(Branch::roll_back)).await,
+        }
+        Err(error)
+    }
+
+    pub(super) fn participants(&self) -> Vec<String> {
+        lock(&self.used).participants.iter().cloned().collect()
+    }
+
+    pub(super) fn is_transient(&self, error: &anyhow::Error) -> bool {
+        self.cause_of_work(error)
+            .is_some_and(|it| it.is_transient(self.began.elapsed()))
+    }
+
+    pub(super) fn cause(&self, error: &Error) -> Option<Cause> {
+        match error {
+            Error::Work(error) => self.cause_of_work(error),
+            _ => None,
+        }
+    }
+
+    fn cause_of_work(&self, error: &anyhow::Error) -> Option<Cause> {
+        let drivers = lock(&self.used).drivers.clone();
+        drivers
+            .into_iter()
+            .find_map(|classify| Cause::of(error, classify))
+    }
+}
+
+impl Open {
+    /// Also returns a mistake that the work has not reported itself.
+    fn take_branches(&mut self) -> (Vec<Branch>, Option<Error>) {
+        let mut mistake = (self.savepoints.len() + self.unfinished.len() > 0).then(|| {
+            let text = "an inner call has failed or was dropped, and the work went on. To go on after an error, use `tx.savepoint`";
+            Error::NotPrepared(text.to_owned())
+        });
+        let mut branches = Vec::new();
+        for (name, slot) in &self.slots {
+            match slot.try_lock() {
+                Ok(mut slot) => branches.extend(slot.take()),
+                Err(_) => {
+                    mistake = Some(Error::mistake(
+                        name,
+                        "its connection is in use after the end of the work",
+                    ))
+                }
+            }
+        }
+        (branches, mistake)
+    }
+}

@@ -1,0 +1,187 @@
+//! Prepares and commits work that has succeeded.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tracing::Instrument as _;
+use triumvir_client::{Code, CommitError, Failure, Part, Results};
+
+use super::attempt::{Attempt, Effect};
+use crate::Error;
+use crate::branch::Branch;
+
+/// A server keeps a session that waits for its standby, even if the client has gone. So a PREPARE that is given up keeps its
+/// place in the pool for this long, and sessions do not pile up.
+const LINGER: Duration = Duration::from_secs(600);
+
+/// The branches and effects of work that has returned.
+pub(crate) struct Done {
+    attempt: Arc<Attempt>,
+    branches: Vec<Branch>,
+    effects: Vec<Effect>,
+}
+
+/// The content of the commit request, and what must follow it.
+#[derive(Default)]
+pub(crate) struct Prepared {
+    pub(crate) parts: Vec<(String, Part)>,
+    pub(crate) hooks: Vec<BoxFuture<'static, ()>>,
+    trace_parent: String,
+    /// Whether a saga may wait for the outcome.
+    is_bound: bool,
+}
+
+impl Done {
+    pub(super) fn new(attempt: Arc<Attempt>, branches: Vec<Branch>, effects: Vec<Effect>) -> Self {
+        Self {
+            attempt,
+            branches,
+            effects,
+        }
+    }
+
+    /// Runs in a task of its own, so that a dropped future cannot leave prepared work behind.
+    pub(super) async fn commit(self) -> Result<Results, Error> {
+        let (txn, (answer, answered)) = (self.attempt.id, oneshot::channel());
+        let task = async move {
+            match answer.send(self.finish().await) {
+                Ok(()) => {}
+                Err(Ok(_)) => {
+                    tracing::warn!(%txn, "the transaction has committed after its future was dropped")
+                }
+                Err(Err(error)) => {
+                    tracing::warn!(%txn, %error, "the commit has failed after its future was dropped")
+                }
+            }
+        };
+        tokio::spawn(task.in_current_span());
+        answered.await.unwrap_or_else(|_| {
+            let last = Failure::new(Code::OutcomeUnknown, "the task of the commit was stopped");
+            Err(Error::of_commit(CommitError::Unknown { txn, last }))
+        })
+    }
+
+    async fn finish(self) -> Result<Results, Error> {
+        let attempt = self.attempt.clone();
+        let (mut prepared, ended) = self.prepare().await;
+        if let Err(error) = ended {
+            prepared.abort(&attempt).await;
+            return Err(error);
+        }
+        let hooks = std::mem::take(&mut prepared.hooks);
+        let results = match prepared.parts.is_empty() && !prepared.is_bound {
+            true => Results::default(),
+            false => prepared.commit(&attempt).await?,
+        };
+        call_hooks(hooks).await;
+        Ok(results)
+    }
+
+    /// After an error, too, the parts name each database that may have prepared work.
+    pub(crate) async fn prepare(self) -> (Prepared, Result<(), Error>) {
+        let (attempt, mut prepared) = (&self.attempt, Prepared::default());
+        for effect in self.effects {
+            if let Err(failure) = prepared.add(attempt, effect).await {
+                return (prepared, Err(Error::of_call(failure)));
+            }
+        }
+        let is_prompt = attempt.is_prompt.load(Ordering::Relaxed);
+        let prepare = |branch: Branch| async move {
+            let name = branch.terms.name.to_string();
+            let task = tokio::spawn(timeout(LINGER, branch.prepare(is_prompt)));
+            let part = match timeout(attempt.cluster.patience, task).await {
+                Ok(Ok(Ok(part))) => part,
+                _ => Err(Error::Conflict(format!("{name} has not answered PREPARE"))),
+            };
+            (name, part)
+        };
+        let mut ended = Ok(());
+        for (name, part) in join_all(self.branches.into_iter().map(prepare)).await {
+            let part = part.unwrap_or_else(|error| {
+                if ended.is_ok() || matches!(error, Error::Leaked(_)) {
+                    ended = Err(error);
+                }
+                Part::Prepared(Vec::new())
+            });
+            prepared.parts.push((name, part));
+        }
+        (prepared, ended)
+    }
+}
+
+impl Prepared {
+    async fn add(&mut self, attempt: &Attempt, effect: Effect) -> Result<(), Failure> {
+        let sagas = attempt.cluster.client.sagas();
+        self.is_bound |= matches!(effect, Effect::Start { .. } | Effect::Signal(_));
+        match effect {
+            Effect::Part(name, part) => self.parts.push((name, part)),
+            Effect::Hook(hook) => self.hooks.push(hook),
+            Effect::TraceParent(parent) => self.trace_parent = parent,
+            Effect::Start { saga, input } => _ = sagas.start_in(attempt.id, &saga, input).await?,
+            Effect::Signal(signal) => _ = sagas.send(signal.within(attempt.id)).await?,
+        }
+        Ok(())
+    }
+
+    /// The participants at which rows are locked.
+    fn locked(&self) -> Vec<String> {
+        let locked = self
+            .parts
+            .iter()
+            .filter(|(_, part)| matches!(part, Part::Prepared(_)));
+        locked.map(|(name, _)| name.clone()).collect()
+    }
+
+    async fn abort(self, attempt: &Attempt) {
+        let locked = self.locked();
+        if self.is_bound || !locked.is_empty() {
+            attempt.cluster.abort(attempt.id, &locked).await;
+        }
+    }
+
+    async fn commit(self, attempt: &Attempt) -> Result<Results, Error> {
+        let (cluster, locked) = (&attempt.cluster, self.locked());
+        let client = cluster.client.with_timeout(cluster.patience);
+        let request = client.transaction().trace_parent(&self.trace_parent);
+        let request = self
+            .parts
+            .iter()
+            .fold(request, |all, (name, part)| all.at(name, part.clone()));
+        let error = match client
+            .commit_patiently(request, (attempt.id, attempt.first), &locked)
+            .await
+        {
+            Ok(committed) => return Ok(committed.results),
+            Err(error) => error,
+        };
+        match &error {
+            // An adapter has taken this process for dead, or a rival for the same saga has.
+            CommitError::Aborted { cause, .. } if cause.participant().is_none() => {
+                let was_prompt = attempt.is_prompt.swap(false, Ordering::Relaxed);
+                if self.is_bound || (was_prompt && !locked.is_empty()) {
+                    return Err(Error::Conflict(cause.to_string()));
+                }
+            }
+            CommitError::Aborted { .. } => {}
+            CommitError::Refused(_) => {
+                cluster.doubt();
+                self.abort(attempt).await;
+            }
+            CommitError::Unknown { .. } | CommitError::EndedOtherwise { .. } => cluster.doubt(),
+        }
+        Err(Error::of_commit(error))
+    }
+}
+
+/// A panic in one hook neither stops the others, nor hides the commit from the caller.
+pub(crate) async fn call_hooks(hooks: Vec<BoxFuture<'static, ()>>) {
+    for hook in hooks {
+        if let Err(error) = tokio::spawn(hook.in_current_span()).await {
+            tracing::error!(%error, "the transaction is committed, but a hook has failed");
+        }
+    }
+}

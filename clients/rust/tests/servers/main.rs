@@ -1,0 +1,41 @@
+//! The tests with real servers. Those with `mysql` in their path need MariaDB or MySQL, and all others PostgreSQL.
+
+mod contract;
+mod libraries;
+mod postgres;
+mod shop;
+mod without_drivers;
+
+macro_rules! contract {
+    ($module:ident, $library:ty) => {
+        contract!($module, $library:
+            a_commit_returns_its_value_and_runs_its_hooks
+            an_early_return_and_a_panic_leave_nothing
+            a_future_may_be_dropped_at_every_await
+            a_swallowed_error_or_a_stray_end_commits_nothing
+            a_savepoint_takes_back_its_work_everywhere
+            an_inner_transaction_joins_the_outer_one
+            a_wrong_url_is_refused_before_any_work
+            a_refusal_frees_the_rows
+            opposite_orders_of_locks_both_commit
+            a_lost_connection_is_retried
+            a_read_only_session_leaves_the_pool
+            a_message_takes_effect_once
+            a_saga_has_typed_values_and_outlasts_a_panic
+        );
+    };
+    ($module:ident, $library:ty: $($test:ident)*) => {
+        mod $module {$(
+            #[tokio::test]
+            async fn $test() -> anyhow::Result<()> {
+                crate::contract::$test::<$library>().await
+            }
+        )*}
+    };
+}
+
+contract!(with_sqlx, sqlx::PgPool);
+contract!(with_mysql, sqlx::MySqlPool);
+contract!(with_deadpool, deadpool_postgres::Pool);
+contract!(with_sea_orm, sea_orm::DatabaseConnection);
+contract!(with_diesel, crate::libraries::Diesel);
