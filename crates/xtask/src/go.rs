@@ -1,4 +1,4 @@
-//! Builds and checks the package for Go, and the programs that use it. All builds have `-race`, so they share one cache.
+//! Builds and checks the package for Go, and the programs that use it. Their builds have `-race`, so they share one cache.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 
 use crate::process::{self, root};
+use crate::tools;
 
 /// The programs outside the module.
 const OTHERS: [&str; 14] = [
@@ -25,7 +26,10 @@ const OTHERS: [&str; 14] = [
     "../../tests/released/ebf3a2f2/order.go",
 ];
 
-/// Downloads and compiles the drivers, so that no test has to.
+/// A module of its own, which compiles only together with generated code.
+const INVENTORY: &str = "../../docs/examples/grpc/go";
+
+/// Downloads and compiles the drivers and gRPC, so that no test has to.
 pub(crate) fn build() -> anyhow::Result<()> {
     let mut go = in_module("go");
     go.args([
@@ -37,7 +41,17 @@ pub(crate) fn build() -> anyhow::Result<()> {
         "-f={{\"\"}}",
         "work",
     ]);
-    process::run(&mut go).context("this needs the version of Go that clients/go/go.work names")
+    process::run(&mut go).context("this needs the version of Go that clients/go/go.work names")?;
+    build_inventory().map(drop)
+}
+
+/// Returns the directory with the module and its generated code.
+fn build_inventory() -> anyhow::Result<PathBuf> {
+    tools::require(&[tools::PROTOC])?;
+    let out = root().join("target/inventory-go");
+    let script = format!("{INVENTORY}/build.sh");
+    process::run(in_module("sh").arg(script).arg(&out))?;
+    Ok(out.join("go"))
 }
 
 /// Downloads `MODULE@VERSION`, unless Go has it. Returns its directory.
@@ -52,12 +66,15 @@ pub(crate) fn download(module: &str) -> anyhow::Result<PathBuf> {
 }
 
 pub(crate) fn check() -> anyhow::Result<()> {
-    let format = in_module("gofmt").args(["-d", "."]).args(OTHERS).output();
+    let mut gofmt = in_module("gofmt");
+    let format = gofmt.args(["-d", ".", INVENTORY]).args(OTHERS).output();
     let format = format.context("cannot start gofmt")?;
     let report = String::from_utf8([format.stdout, format.stderr].concat())?;
     ensure!(report.is_empty(), "gofmt: {report}");
     let mut all = ["work"].into_iter().chain(OTHERS);
-    all.try_for_each(|code| process::run(in_module("go").args(["vet", "-race", code])))
+    all.try_for_each(|code| process::run(in_module("go").args(["vet", "-race", code])))?;
+    let mut go = process::command("go");
+    process::run(go.arg("vet").current_dir(build_inventory()?))
 }
 
 fn in_module(program: &str) -> Command {

@@ -22,7 +22,7 @@ const FOR_BUILD: [(&str, &str); 4] = [
 ];
 
 /// The same for the gate. The packages of MariaDB contain no service of the machine.
-const FOR_GATE: [(&str, &str); 10] = [
+const FOR_GATE: [(&str, &str); 11] = [
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
     ("mariadb-dump", "mariadb-client"),
@@ -33,7 +33,11 @@ const FOR_GATE: [(&str, &str); 10] = [
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
     ("go", "golang-go"),
+    PROTOC,
 ];
+
+/// The gRPC service among the examples for Go is generated with it.
+pub(crate) const PROTOC: (&str, &str) = ("protoc", "protobuf-compiler");
 
 /// The same for the other lanes.
 const FOR_OTHERS: [(&str, &str); 11] = [
