@@ -3,6 +3,7 @@
 mod alerts;
 mod commands;
 mod go;
+mod grpc;
 mod help;
 mod http;
 mod markdown;
@@ -47,7 +48,7 @@ pub(crate) fn check(program: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn pages(program: &Path) -> anyhow::Result<[(&'static str, String); 9]> {
+fn pages(program: &Path) -> anyhow::Result<[(&'static str, String); 10]> {
     let helps = Help::of_all_commands(program)?;
     let pages = [
         ("commands.md", commands::commands(&helps)),
@@ -56,6 +57,7 @@ fn pages(program: &Path) -> anyhow::Result<[(&'static str, String); 9]> {
         ("metrics.md", metrics::page()?),
         ("alerts.md", alerts::page()?),
         ("http.md", http::page()?),
+        ("grpc.md", grpc::page()?),
         ("spring.md", spring::page()?),
         ("go.md", go::page()?),
         ("node.md", of_node()?),
