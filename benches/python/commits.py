@@ -21,6 +21,7 @@ import resource
 import subprocess
 import time
 from collections import Counter
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -36,14 +37,14 @@ ROOT = Path(__file__).resolve().parents[2]
 REPORTED_AFTER = 11
 
 
-def figures(runs: list[Run]) -> list[str]:
+def figures(runs: list[Run], kinds: Sequence[str] = ("application", "replicas", "databases")) -> list[str]:
     ticks = sum((run.cpu_ticks for run in runs), Counter[str]())
     millis = 1000 / os.sysconf("SC_CLK_TCK") / sum(run.orders for run in runs)
     return [
         spread([run.rate for run in runs]),
         f"{median(run.median_millis for run in runs):,.1f}",
         f"{median(run.p99_millis for run in runs):,.0f}",
-        " / ".join(f"{ticks[kind] * millis:.2f}" for kind in ("application", "replicas", "databases")),
+        " / ".join(f"{ticks[kind] * millis:.2f}" for kind in kinds),
     ]
 
 
@@ -121,6 +122,12 @@ def start_server(lab: Lab, name: str, args: argparse.Namespace) -> Server:
     return MysqlServer(lab, name, connections, args.mysql.resolve() if args.server == "mysql" else None)
 
 
+def build_application(lab: Lab) -> str:
+    program = str(lab.directory / "application")
+    subprocess.run(["go", "build", "-o", program, ROOT / "benches/go/commits.go"], cwd=ROOT / "clients/go", check=True)
+    return program
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("server", choices=["postgres", "mariadb", "mysql"])
@@ -143,8 +150,7 @@ def main() -> None:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     with new_lab(args.port) as lab:
-        build = ["go", "build", "-o", str(lab.directory / "application"), str(ROOT / "benches/go/commits.go")]
-        subprocess.run(build, cwd=ROOT / "clients/go", check=True)
+        build_application(lab)
         if network := lab.enter_context(Network()) if args.round_trip else None:
             lab.new_host = network.new_host
         servers = [start_server(lab, f"databases-{name}", args) for name in DATABASES]

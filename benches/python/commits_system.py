@@ -32,22 +32,12 @@ class Run:
         return self.orders / self.seconds
 
 
-class System:
-    """The application with a database in each server, and with the cluster of `binary` unless that is None."""
+class Application:
+    """A program with the input and output of commits.go. The processes KIND-NAME count as its own."""
 
-    def __init__(self, lab: Lab, servers: list[Server], ports: list[int], name: str, binary: Path | None) -> None:
-        self.lab, self.name, self.title, self.orders = lab, name, str(binary or name), 0
-        self.databases = {f"{one}{name}": server for one, server in zip(DATABASES, servers)}
-        urls, arguments = {}, ["cluster" if binary else "bare", servers[0].driver]
-        for (database, server), port in zip(self.databases.items(), ports):
-            server.sql("postgres" if server.driver == "pgx" else "mysql", f"create database {database}")
-            rows = ",".join(f"({row}, 0)" for row in range(CLIENTS_MAX))
-            server.sql(database, f"create table items (id int primary key, n int); insert into items values {rows}")
-            urls[database], dsn = server.addresses(database, port)
-            arguments += [database, dsn]
-        self.replicas = Replicas(lab, f"replicas-{name}", binary, urls) if binary else None
-        environment = {"TRIUMVIR_REPLICAS": ",".join(self.replicas.http)} if self.replicas else {}
-        pipe, command = subprocess.PIPE, [str(lab.directory / "application"), *arguments]
+    def __init__(self, lab: Lab, name: str, title: str, command: list[str], replicas: list[str]) -> None:
+        self.lab, self.name, self.title, self.orders = lab, name, title, 0
+        pipe, environment = subprocess.PIPE, {"TRIUMVIR_REPLICAS": ",".join(replicas)}
         application = subprocess.Popen(command, env=environment, stdin=pipe, stdout=pipe, text=True)
         self.application = lab.enter_context(application)
         lab.callback(application.kill)
@@ -66,6 +56,27 @@ class System:
                 ticks[kind] += used
         self.orders += int(orders)
         return Run(int(orders), int(retries), float(elapsed), float(median), float(p99), float(commit), ticks)
+
+
+def create_items(server: Server, database: str) -> None:
+    server.sql("postgres" if server.driver == "pgx" else "mysql", f"create database {database}")
+    rows = ",".join(f"({row}, 0)" for row in range(CLIENTS_MAX))
+    server.sql(database, f"create table items (id int primary key, n int); insert into items values {rows}")
+
+
+class System(Application):
+    """The application with a database in each server, and with the cluster of `binary` unless that is None."""
+
+    def __init__(self, lab: Lab, servers: list[Server], ports: list[int], name: str, binary: Path | None) -> None:
+        self.databases = {f"{one}{name}": server for one, server in zip(DATABASES, servers)}
+        urls, arguments = {}, ["cluster" if binary else "bare", servers[0].driver]
+        for (database, server), port in zip(self.databases.items(), ports):
+            create_items(server, database)
+            urls[database], dsn = server.addresses(database, port)
+            arguments += [database, dsn]
+        self.replicas = Replicas(lab, f"replicas-{name}", binary, urls) if binary else None
+        command = [str(lab.directory / "application"), *arguments]
+        super().__init__(lab, name, str(binary or name), command, self.replicas.http if self.replicas else [])
 
     def check(self) -> None:
         for database, server in self.databases.items():

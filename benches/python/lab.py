@@ -129,7 +129,8 @@ class Replicas:
             blocks = [stack.enter_context(ExitStack()) for _ in names]
             self.hosts = [block.enter_context(lab.new_host()) for block in blocks]
             self.http = [f"{host}:{port}" for host, port in zip(self.hosts, self.ports)]
-            members = ",".join(f"{number}={host}:{next(lab.ports)}" for number, host in enumerate(self.hosts, 1))
+            self.grpc = [f"{host}:{next(lab.ports)}" for host in self.hosts]
+            members = ",".join(f"{number}={address}" for number, address in enumerate(self.grpc, 1))
             command = [str(binary.resolve()), "server", "--initial-cluster", members, "--data", "data"]
             command += [f"--database={database}={url}" for database, url in urls.items()]
             command += ["--insecure"] * (self.hosts[0] != HOST)
