@@ -3,7 +3,6 @@ package triumvir
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -95,8 +94,6 @@ type described struct {
 }
 
 type describer struct{ *Client }
-
-func (c describer) Log() *slog.Logger { return c.log() }
 
 func (c describer) Describe(ctx context.Context, participant string) (*branch.Database, error) {
 	begun, err := c.begin(ctx, participant)

@@ -55,7 +55,7 @@ const ofDrizzle = {
   write: (db, n) => db.insert(table).values({ n }),
   close: (db) => (db.$client.unsafe ? db.$client.end({ timeout: 0 }) : db.$client.end()),
 };
-const newPostgresJs = (database) => postgres({ database, onnotice() {} });
+const newPostgresJs = (name, user) => postgres({ ...settings(name, user), onnotice() {} });
 
 export const LIBRARIES = {
   [isMysql ? "mysql2" : "pg"]: {
@@ -81,7 +81,7 @@ export const LIBRARIES = {
         ...options,
         adapter: isMysql
           ? new adapters.PrismaMariaDb({ ...settings(name, user), minimumIdle: 1 }, { useTextProtocol: true })
-          : new adapters.PrismaPg(settings(name)),
+          : new adapters.PrismaPg(settings(name, user)),
       }),
     run: async (db, text) => db[/^(select|show)/.test(text) ? "$queryRawUnsafe" : "$executeRawUnsafe"](text),
     rows: same,
@@ -106,7 +106,6 @@ export const LIBRARIES = {
       const server = {
         host: process.env.PGHOST,
         port: process.env.PGPORT,
-        user: process.env.PGUSER,
         ...settings(name, user),
       };
       const db = new Sequelize({
@@ -131,7 +130,7 @@ export const LIBRARIES = {
       new Kysely({
         dialect: isMysql
           ? new MysqlDialect({ pool: mysql.createPool(settings(name, user)) })
-          : new PostgresDialect({ pool: guarded(newPool(name)) }),
+          : new PostgresDialect({ pool: guarded(newPool(name, user)) }),
       }),
     run: (db, text) => sql.raw(text).execute(db),
     rows: rowsOf,
@@ -187,7 +186,7 @@ export const LIBRARIES = {
     },
     "Drizzle on postgres.js": {
       ...ofDrizzle,
-      open: (name) => drizzleOnPostgresJs({ client: guarded(newPostgresJs(name)) }),
+      open: (name, user) => drizzleOnPostgresJs({ client: guarded(newPostgresJs(name, user)) }),
       rows: same,
     },
   }),

@@ -11,8 +11,8 @@ export const isMysql = Boolean(MYSQL_TCP_PORT);
 export const DATABASES = ["orders", "stock"];
 
 /** In MySQL, the application's user is not the adapter's, which can neither see nor end its connections. */
-export function settings(database, user = "shop") {
-  return isMysql ? { host: "127.0.0.1", port: Number(MYSQL_TCP_PORT), user, database } : { database };
+export function settings(database, user = isMysql ? "shop" : PGUSER) {
+  return isMysql ? { host: "127.0.0.1", port: Number(MYSQL_TCP_PORT), user, database } : { user, database };
 }
 
 export function newPool(database, user, max = 10) {

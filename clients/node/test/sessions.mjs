@@ -6,7 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import mysql from "mysql2";
 import pg from "pg";
 import { guarded } from "triumvir";
-import { assertRows, behindGateway, client, ignore, insert, isMysql, mistake, newPool, nextNumber, query, triumvir } from "./shop.mjs";
+import { LIBRARIES, openAll } from "./libraries.mjs";
+import { assertRows, behindGateway, client, DATABASES, ignore, insert, isMysql, mistake, newPool, nextNumber, triumvir } from "./shop.mjs";
 import { plain } from "./stacks.mjs";
 
 function onePool(test, name = "orders") {
@@ -72,12 +73,7 @@ test("the pool of another database is refused, unless the cluster names no ident
     triumvir.transact((t) => t.at("orders", wrong, assert.fail)),
     mistake(/another database/),
   );
-  const denied = isMysql ? "SELECT user FROM mysql.user" : "SELECT rolname::text FROM pg_authid";
-  for (const change of [
-    () => undefined,
-    (known) => ({ ...known, value: "moved" }),
-    () => ({ query: denied, value: "x" }),
-  ]) {
+  for (const change of [() => undefined, (known) => ({ ...known, value: "moved" })]) {
     let isChanged = false;
     const changing = await behindGateway(test, async (call, forward) => {
       const answer = await forward();
@@ -141,24 +137,32 @@ if (isMysql) {
     }
   });
 
-  test("a user who may not check the identity is warned, and commits nothing in another database", async (test) => {
-    const [n, warnings, wrong, right] = [nextNumber(), [], onePool(test, "stock"), onePool(test, "stock")];
-    async function deny(_, forward) {
-      const answer = await forward();
-      for (const one of answer[1].participants ?? []) one.identity = { query: "SELECT rolname FROM pg_authid", value: "x" };
-      return answer;
+  test("the identity is checked without the right to the server's identifier", async (test) => {
+    const right = "execute on function pg_control_system";
+    for (const database of DATABASES) {
+      const admin = new pg.Pool({ database, user: "postgres" });
+      test.after(() => admin.query(`grant ${right} to public; revoke insert on t from narrow`).finally(() => admin.end()));
+      await admin.query(`grant ${right} to app; revoke ${right} from public; grant insert on t to narrow`);
     }
-    const own = await behindGateway(test, deny, { logger: { warn: (text) => warnings.push(text) } });
-    const work = async (t) => {
-      await t.at("stock", right, (db) => db.query(insert(n)));
-      await t.at("orders", wrong, (db) => db.query(insert(nextNumber())));
-    };
-    const refusal = await own.transact(work).catch((error) => error);
-    const left = await query("stock", "select gid from pg_prepared_xacts where database = 'stock' and gid like '%/orders/%'");
-    for (const { gid } of left) await query("stock", `rollback prepared '${gid}'`);
-    assert.deepEqual([refusal?.word, left.length], ["other-database", 1]);
-    await assertRows(n, []);
-    assert.match(warnings.join(), /orders: this user may not check/);
+    for (const [name, library] of Object.entries(LIBRARIES)) {
+      await test.test(name, async (test) => {
+        const [n, { orders, stock }] = [nextNumber(), await openAll(library, "narrow")];
+        test.after(() => Promise.all([orders, stock].map(library.close)));
+        let older = { query: "SELECT system_identifier::text FROM pg_control_system()" };
+        async function upgraded(_, forward) {
+          const answer = await forward();
+          const identity = answer[1].participants?.[0]?.identity;
+          if (identity) [answer[1].participants[0].identity, older] = [{ ...identity, ...older }, {}];
+          return answer;
+        }
+        const own = await behindGateway(test, upgraded, { databases: { orders } });
+        const refused = (t) => t.at("orders", () => assert.fail("the block has begun"));
+        await assert.rejects(own.transact(refused), mistake(/orders: this user may not check.*pg_control_system/s));
+        await assert.rejects(client({ databases: { orders: stock } }).transact(refused), mistake(/another database/));
+        await own.transact((t) => t.at("orders", (db) => library.run(db, insert(n))));
+        await assertRows(n, [n], []);
+      });
+    }
   });
 
   test("each block has its own isolation level, and the session's lock timeout is kept", async (test) => {

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from copy import copy
 from dataclasses import replace
 from functools import partial
@@ -157,14 +157,13 @@ def test_an_absent_identity_is_asked_for_again(triumvir_cluster, monkeypatch):
 
 
 @having([stacks.DRIVERS[0], stacks.REGISTERED[0]])
-@pytest.mark.parametrize("change", ["moved", "denied", "absent"])
-def test_an_identity_that_is_old_denied_or_absent_stops_nothing(stack, monkeypatch, change):
+@pytest.mark.parametrize("change", ["moved", "absent"])
+def test_an_identity_that_is_old_or_absent_stops_nothing(stack, monkeypatch, change):
     def changed(cluster, participant, again=False):
         database = yield from usual(cluster, participant, again=again)
         if change == "moved":
             return database if again else replace(database, identity="the old one")
-        denied = "SELECT user FROM mysql.user" if IS_MYSQL else "SELECT rolname FROM pg_authid"
-        return replace(database, query=denied if change == "denied" else None)
+        return replace(database, query=None)
 
     order, usual = Order(stack), Cluster.check
     monkeypatch.setattr(Cluster, "check", changed)
@@ -172,27 +171,48 @@ def test_an_identity_that_is_old_denied_or_absent_stops_nothing(stack, monkeypat
     assert order.is_placed()
 
 
-@pytest.mark.skipif(IS_MYSQL, reason="the query needs no right there")
-@having(stacks.REGISTERED[:1])
-def test_without_the_right_to_the_identity_the_adapter_refuses_another_database(stack, monkeypatch, caplog):
-    def denied(cluster, participant, **options):
-        return replace((yield from usual(cluster, participant, **options)), query="SELECT rolname FROM pg_authid")
+@pytest.fixture
+def narrow(triumvir_cluster):
+    """Connects as a user who may not read the server's identifier."""
+    if IS_MYSQL:
+        pytest.skip("the query needs no right there")
 
-    async def work(transaction):
-        for database, number in zip(servers.DATABASES, (order.number, order.second)):
-            async with stack.at(transaction, database) as connection:
-                await stack.write(connection, number)
+    def change(statements):
+        for database in servers.DATABASES:
+            with psycopg.connect(dbname=database, user="postgres") as connection:
+                connection.execute(statements)
 
-    order, usual = Order(stack), Cluster.check
-    monkeypatch.setattr(Cluster, "check", denied)
-    monkeypatch.setattr("triumvir.drivers.identity.denied", set())
-    client = stack.new_client(databases=dict.fromkeys(servers.DATABASES, stack.pools["orders"]))
-    with pytest.raises(Refused):
-        stack.run(stack.transact(work, client))
-    [left] = [name for name in servers.prepared() if name.startswith("triumvir/stock/")]
-    servers.query("orders", f"rollback prepared '{left}'")
-    assert order.is_nowhere()
-    assert caplog.text.count("may not check that its connections lead to stock") == 1
+    right = "execute on function pg_control_system"
+    change(f"grant {right} to app; revoke {right} from public; grant insert on t to narrow")
+    yield lambda database: psycopg.connect(dbname=database, user="narrow")
+    change(f"grant {right} to public; revoke insert on t from narrow")
+
+
+@pytest.mark.parametrize("is_registered", [False, True])
+def test_the_identity_is_checked_without_the_right_to_the_servers_identifier(narrow, monkeypatch, is_registered):
+    def of_older_replica(cluster, participants):
+        answer = yield from usual(cluster, participants)
+        answer["participants"][0]["identity"]["query"] = "SELECT system_identifier::text FROM pg_control_system()"
+        return answer
+
+    def work(transaction):
+        with transaction.at("orders", *([] if is_registered else [narrow(database)])) as orders:
+            reached.append(database)
+            orders.execute(f"insert into t values ({number})")
+
+    number, reached, usual, database = next(numbers), [], Cluster._begin, "orders"
+    with closing(Triumvir(databases={"orders": lambda: narrow(database)} if is_registered else None)) as client:
+        with monkeypatch.context() as patch:
+            patch.setattr(Cluster, "_begin", of_older_replica)
+            client._run(client._cluster.check("orders"))
+        with pytest.raises(NotPrepared, match=r"orders: this user may not check.*pg_control_system"):
+            client.transact(work)
+        client.transact(work)
+        database = "stock"
+        with pytest.raises(NotPrepared, match="another database"):
+            client.transact(work)
+    assert servers.left_prepared() == []
+    assert (reached, servers.rows(number, number)) == (["orders"], {"orders": {number}, "stock": set()})
 
 
 @registered

@@ -3,8 +3,6 @@ package branch
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,7 +15,6 @@ const checkedMax = 1000
 // A Cluster can be asked again about a participant.
 type Cluster interface {
 	Describe(ctx context.Context, participant string) (*Database, error)
-	Log() *slog.Logger
 }
 
 // A Database is what the cluster says about a participant.
@@ -29,7 +26,6 @@ type Database struct {
 	markers string
 
 	semiSync semiSync
-	denial   sync.Once
 
 	// Whether the last connection that was checked led to it, in MariaDB and with autocommit.
 	isUsual atomic.Bool
@@ -76,18 +72,15 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 	for isFresh := false; !b.Database.isChecked(b.key); isFresh = true {
 		identity := b.Database.Identity
 		found, err := ask(ctx, identity.Query)
-		isDenied := sqlState(err) == "42501" || slices.Contains(denials, mysqlNumber(err))
 		switch {
-		case isDenied:
-			// To refuse would break programs whose users never needed this right. The adapter votes NO for work that it lacks.
-			b.Database.denial.Do(func() {
-				b.Cluster.Log().WarnContext(ctx, "triumvir: this user may not check that its connections lead to the "+
-					"participant's database. Grant the right", "participant", b.Participant, "error", err)
-			})
-			fallthrough
 		case err == nil && found == identity.Value:
 			b.Database.setChecked(b.key, "")
 			return nil
+		case sqlState(err) == "42501":
+			if isFresh {
+				return fmt.Errorf("%w: %w", b.named("this user may not check that its connection leads to the "+
+					"participant's database. Grant the right, or upgrade the cluster"), err)
+			}
 		case err != nil && sqlState(err) != "42P01" && mysqlNumber(err) != myNoTable:
 			return err
 		case isFresh:
@@ -98,7 +91,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 			return fmt.Errorf("%w: the connection for %s leads to another database than the cluster's %[2]s: it has "+
 				"the identity %q, not %q. %s", ErrNotPrepared, b.Participant, found, identity.Value, advice)
 		}
-		// The database may have moved.
+		// The database may have moved, or the cluster may have been upgraded.
 		moved, err := b.Cluster.Describe(ctx, b.Participant)
 		if err != nil {
 			return err

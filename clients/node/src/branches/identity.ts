@@ -1,6 +1,6 @@
 // Finds a connection that leads to another database than its participant's. Work there would stay prepared for ever.
 
-import { serverCode, shown } from "../errors";
+import { causes, serverCode } from "../errors";
 import type { Branch } from "./branch";
 
 /** A query with one text as its result, and the result in the participant's database. */
@@ -10,52 +10,43 @@ export interface Identity {
 }
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
-const UNCHECKED = "this user may not check that its connections lead to the participant's database. Grant the right";
+const DENIED =
+  "this user may not check that its connection leads to the participant's database. Grant the right, or upgrade the cluster";
 
-// The errors for a missing privilege.
-const DENIED = ["42501", "1044", "1142", "1143", "1227", "1370"];
-
-/** By connection or registered object: for each participant's identity, whether its user may run the query. */
-const checked = new WeakMap<object, Map<string, boolean>>();
+/** By connection: the participants and identities with which it has passed. */
+const checked = new WeakMap<object, Set<string>>();
 
 const keyOf = ({ visit, database }: Branch) => `${visit.participant} ${database.identity?.value}`;
 
-function remember(owner: object | undefined, branch: Branch, isAllowed: boolean): void {
-  if (owner) checked.set(owner, (checked.get(owner) ?? new Map()).set(keyOf(branch), isAllowed));
-}
-
-/** The identity to check on the branch's connection, unless that is done or impossible. */
+/** The identity to check on the branch's connection, unless that is done or the cluster names none. */
 export function dueIdentity(branch: Branch): Identity | undefined {
-  const { session, source, database } = branch;
-  const isDone = session.connection && checked.get(session.connection)?.has(keyOf(branch));
-  return isDone || checked.get(source.origin)?.get(keyOf(branch)) === false ? undefined : database.identity;
-}
-
-/** Whether the query has succeeded before, on some connection of the same pool. */
-export function isAllowed(branch: Branch): boolean {
-  return checked.get(branch.source.origin)?.get(keyOf(branch)) === true;
+  const { connection } = branch.session;
+  return connection && checked.get(connection)?.has(keyOf(branch)) ? undefined : branch.database.identity;
 }
 
 /** Runs the query, and compares its result. */
 export async function checkIdentity(branch: Branch, { query }: Identity): Promise<void> {
-  let found;
-  try {
-    found = await branch.ask(query);
-  } catch (error) {
-    if (!DENIED.includes(serverCode(error) ?? "")) throw error;
-    // To refuse would break programs whose users never needed this right. The adapter votes NO for work that it lacks.
-    branch.visit.state.cluster.warn(`${branch.visit.participant}: ${UNCHECKED}: ${shown(error)}`);
-    return remember(branch.source.origin, branch, false);
-  }
-  await compareIdentity(branch, found ?? "");
+  await compareIdentity(branch, (await branch.ask(query)) ?? "");
+}
+
+/** Throws the error of PostgreSQL's query, with advice if a right is missing. */
+export async function failIdentity(branch: Branch, error: unknown): Promise<never> {
+  if (serverCode(error) !== "42501") throw error;
+  // The cluster may have been upgraded, and have another query for the next transaction.
+  await askAgain(branch);
+  throw branch.error(`${DENIED}: ${causes(error).at(-1)?.message}`, error);
+}
+
+async function askAgain({ database, visit: { participant, state } }: Branch): Promise<void> {
+  Object.assign(database, await state.cluster.check(participant, state.signal));
 }
 
 export async function compareIdentity(branch: Branch, found: string): Promise<void> {
   const { visit, database } = branch;
-  const { participant, state } = visit;
+  const { participant } = visit;
   if (found !== database.identity?.value) {
     // The database may have moved.
-    Object.assign(database, await state.cluster.check(participant, state.signal));
+    await askAgain(branch);
     if (database.identity && found !== database.identity.value) {
       throw branch.error(
         `the connection for ${participant} leads to another database than the cluster's ${participant}: ` +
@@ -64,6 +55,6 @@ export async function compareIdentity(branch: Branch, found: string): Promise<vo
       );
     }
   }
-  remember(branch.source.origin, branch, true);
-  remember(branch.session.connection, branch, true);
+  const { connection } = branch.session;
+  if (connection) checked.set(connection, (checked.get(connection) ?? new Set<string>()).add(keyOf(branch)));
 }

@@ -9,7 +9,7 @@ import { watchWarnings } from "../drivers/warnings";
 import { TriumvirError } from "../errors";
 import type { Key } from "../receiving";
 import { Branch } from "./branch";
-import { checkIdentity, compareIdentity, dueIdentity, isAllowed } from "./identity";
+import { compareIdentity, dueIdentity, failIdentity } from "./identity";
 import { PostgresInbox } from "./inbox";
 import { Locals } from "./locals";
 import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
@@ -53,13 +53,8 @@ export class Postgres extends Branch {
   private hasBegun = false;
 
   async begin(): Promise<void> {
-    const { session } = this;
     if (this.source.lender?.isSingle) await this.fence();
-    const identity = dueIdentity(this);
-    const isApart = identity && (session.connection || !isAllowed(this));
-    if (isApart) await checkIdentity(this, identity);
-    const opening = !session.isInTransaction ? ["BEGIN"] : isApart ? ["ROLLBACK AND CHAIN"] : [];
-    await this.start(opening, isApart ? undefined : identity?.query);
+    await this.start(this.session.isInTransaction ? [] : ["BEGIN"], dueIdentity(this)?.query);
   }
 
   async prepare(isPrompt: boolean): Promise<string> {
@@ -194,7 +189,7 @@ export class Postgres extends Branch {
       ...(modes.length ? [`SET TRANSACTION ${modes.join(", ")}`] : []),
       this.declaration(),
       `SELECT concat_ws(',', ${values.join(", ")})${isOneMessage ? ` WHERE ${IS_NEW}` : ""}`,
-    );
+    ).catch((error) => (identity ? failIdentity(this, error) : Promise.reject(error)));
     if (answer === undefined) throw this.error(ALREADY_OPEN);
     const [level, timeout, idle, ...found] = answer.split(",");
     this.isolation = level;

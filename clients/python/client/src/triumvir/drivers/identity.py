@@ -5,7 +5,6 @@ Work in any other database would stay prepared for ever.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -18,8 +17,6 @@ from ..visit import Terms
 if TYPE_CHECKING:
     from .branch import Branch
 
-log = logging.getLogger("triumvir")
-
 Ask = Callable[[str], Steps[Any]]
 # The errors that say that a privilege is missing.
 DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
@@ -27,8 +24,6 @@ DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
 # The sessions that have passed, with their participants.
 passed: set[tuple[object, ...]] = set()
 PASSED_MAX = 10_000
-# The databases whose identity the user may not ask for.
-denied: set[Database] = set()
 
 
 def session_of(connection: Any) -> tuple[int, int] | None:
@@ -62,11 +57,12 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
     except Exception as error:
         if not is_denied(error):
             raise
-        # To refuse would break programs that never needed this right. The adapter votes NO for work that it lacks.
-        if database not in denied:
-            denied.add(database)
-            log.warning("this user may not check that its connections lead to %s. Grant the right: %s", name, error)
-        found = database.identity
+        # The cluster may have been upgraded, and have another query for the next transaction.
+        yield from cluster.check(name, again=True)
+        raise NotPrepared(
+            f"{name}: this user may not check that its connection leads to the participant's database. "
+            f"Grant the right, or upgrade the cluster: {error}"
+        ) from error
     if found != database.identity:
         # The database may have moved.
         database = yield from cluster.check(name, again=True)
@@ -87,24 +83,11 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
 
 
 def verify_in_branch(branch: Branch, connection: Any, ask: Ask) -> Steps[None]:
-    """For a connection that may have come with an open transaction, which a query must neither end nor fail."""
-
-    def ask_postgres(query: str) -> Steps[Any]:
-        yield from ask("SAVEPOINT triumvir")
-        try:
-            found = yield from ask(query)
-        except Exception as error:
-            if is_denied(error):
-                yield from ask("ROLLBACK TO SAVEPOINT triumvir")
-            raise
-        yield from ask("RELEASE SAVEPOINT triumvir")
-        return found
-
+    """For a connection on which the branch has begun."""
     if branch.visit.is_fake:
         return
-    if branch.kind == "postgres":
-        yield from verify(branch.visit, connection, ask_postgres)
-    elif (yield from verify(branch.visit, connection, ask)) and not (yield from is_mariadb(connection, ask)):
+    has_asked = yield from verify(branch.visit, connection, ask)
+    if has_asked and branch.kind != "postgres" and not (yield from is_mariadb(connection, ask)):
         # In MySQL, the query has taken the snapshot.
         for statement in (*branch.sql.rollback[:2], *branch.sql.first[1:]):
             yield from ask(statement)
