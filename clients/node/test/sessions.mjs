@@ -6,7 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import mysql from "mysql2";
 import pg from "pg";
 import { guarded } from "triumvir";
-import { LIBRARIES, openAll } from "./libraries.mjs";
+import { ending, saying, until, working } from "./helpers.mjs";
+import { guarded as guardedLibrary, LIBRARIES, openAll } from "./libraries.mjs";
 import { assertRows, behindGateway, client, DATABASES, ignore, insert, isMysql, mistake, newPool, nextNumber, triumvir } from "./shop.mjs";
 import { plain } from "./stacks.mjs";
 
@@ -54,6 +55,32 @@ test("a connection to a read-only server does not stay in the pool", async (test
   await assert.rejects(failed, isMysql ? { errno: 1290 } : { code: "25006" });
   assert.notEqual(await plain.value(pool.query(session)), before);
 });
+
+for (const [name, library] of Object.entries(LIBRARIES)) {
+  test(`${name} replaces a session that has become read-only`, async (test) => {
+    const orders = guardedLibrary(await library.open("orders", "app"));
+    test.after(() => library.close(orders));
+    const own = client({ databases: { orders } });
+    const readOnly = `set session ${isMysql ? "" : "characteristics as "}transaction read only`;
+    const demote = () => (orders.contract ? orders.pool.query(readOnly) : (library.direct ?? library.run)(orders, readOnly));
+    const write = async (db) => void (await library.write(db, nextNumber()));
+    const transact = () => own.transact((t) => t.at("orders", write));
+    // There are more rounds than a pool has places, so none may be lost.
+    for (let round = 0; round < 11; round++) {
+      await demote();
+      // A pool may lend another connection first.
+      await assert.rejects(until(transact), saying(/read.only/i));
+      await transact();
+    }
+    const limits = { timeout: 300_000, pauseMax: 100 };
+    const saga = own.saga(`demoted-${nextNumber()}`).local("write", "orders", (_, db) => write(db), limits);
+    const stop = working(test, saga);
+    assert.equal(await ending(saga.start("before")), "done");
+    await demote();
+    assert.equal(await ending(saga.start("after")), "done");
+    await stop();
+  });
+}
 
 test("a SET does not stay in the pool", async (test) => {
   const pool = onePool(test);

@@ -25,6 +25,7 @@ export abstract class Branch {
   session!: Session;
   /** The connection below the session's library, if that has it from a guarded pool. */
   protected taken?: object;
+  protected mayBeFormerPrimary = false;
   /** The isolation level that the branch is known to have, at least. */
   isolation = "read committed";
   /** Whether its work was rolled back, so that the transaction must be retried. */
@@ -42,7 +43,6 @@ export abstract class Branch {
   /** Settles the driver's `work`. */
   private readonly held = deferred<void>();
   private isReleased = false;
-  private mayBeFormerPrimary = false;
   private hasLibraryLeft = false;
   private hasEnded = false;
   private abandoned?: Promise<void>;

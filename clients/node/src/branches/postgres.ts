@@ -4,7 +4,9 @@
 // application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
 // for the block's own transaction.
 
+import type { Native } from "../drivers/driver";
 import type { NativeSession } from "../drivers/native";
+import { postgresJs } from "../drivers/postgres-js";
 import { watchWarnings } from "../drivers/warnings";
 import { TriumvirError } from "../errors";
 import type { Key } from "../receiving";
@@ -148,7 +150,12 @@ export class Postgres extends Branch {
   }
 
   protected async discard(): Promise<void> {
-    if (!this.session.isInTransaction) await this.session.query(["ROLLBACK"]);
+    const taken: Native = this.mayBeFormerPrimary ? this.taken : undefined;
+    if (taken && !postgresJs.recognises(taken)) await taken.end();
+    // postgres.js cannot close one connection. The end of a session would end the process in its version 3, which has no
+    // `batch`, and on a connection of pg that has no listener for errors.
+    else if (taken?.batch) await this.session.query(["ROLLBACK AND CHAIN", "SELECT pg_terminate_backend(pg_backend_pid())"]);
+    else if (!this.session.isInTransaction) await this.session.query(["ROLLBACK"]);
   }
 
   protected explain(_error: unknown, code?: string): string | undefined {
