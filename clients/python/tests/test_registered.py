@@ -23,7 +23,7 @@ from interpreter import together
 from servers import IS_MYSQL, numbers
 from test_contract import Order, OutOfStock, every, having, is_session, registered
 
-from triumvir import Conflict, NotPrepared, Refused, Triumvir
+from triumvir import Conflict, NotPrepared, Triumvir
 from triumvir.drivers.snapshot import warned
 from triumvir.exchange import Cluster
 from triumvir.registered import held, independent, sources
@@ -532,6 +532,22 @@ def test_a_connection_to_a_read_only_server_is_closed(triumvir_cluster):
     with pytest.raises(orders.Error), client.begin() as transaction, transaction.at("orders") as handle:
         handle.cursor().execute(write)
     assert not orders.open if IS_MYSQL else orders.closed
+
+
+# The pool of asyncpg would reset the setting.
+@having([stack for stack in stacks.REGISTERED + stacks.DJANGO if not isinstance(stack, stacks.AsyncpgPool)])
+def test_a_session_that_has_become_read_only_is_replaced(stack):
+    async def demote():
+        async with stack.alone("orders") as orders:
+            await stack.execute(orders, f"set session {'' if IS_MYSQL else 'characteristics as'} transaction read only")
+            await stack.execute(orders, "commit")
+
+    order = Order(stack)
+    stack.run(demote())
+    with pytest.raises(Exception, match=r"(?i)read.only"):
+        order.place()
+    order.place()
+    assert order.is_placed()
 
 
 @having(stacks.REGISTERED[:2])

@@ -25,6 +25,7 @@ PASSING_NUMBERS = {1020, 1040, 1053, 1205, 1213, 1402, 1613, 1614, 1927, 2002, 2
 # Those of both that say that a connection is lost, or cannot be opened.
 LOST = re.compile("08|57P0[123]")
 LOST_NUMBERS = {1053, 1927, 2002, 2003, 2006, 2013, 2055, 4031}
+READ_ONLY = ("25006", 1290, 1792, 1836)
 MYSQL_DRIVERS = ("pymysql", "MySQLdb", "asyncmy")
 DRIVERS = (*MYSQL_DRIVERS, "psycopg", "asyncpg", "pg8000", "pgdb", "sqlalchemy.", "django.db.")
 # Drivers report a wrong password like a lost connection. But it does not pass.
@@ -129,6 +130,11 @@ def is_wrong_statement(error: BaseException) -> bool:
 def mysql_number(error: BaseException) -> int | None:
     number = error.args[0] if error.args and type(error).__module__.startswith(MYSQL_DRIVERS) else None
     return number if isinstance(number, int) else None
+
+
+def is_read_only(error: BaseException) -> bool:
+    """Whether it comes from a read-only server. That may be the former primary, which no new connection would reach."""
+    return any((mysql_number(cause) or sqlstate(cause)) in READ_ONLY for cause in causes(error))
 
 
 def is_lost_connection(error: BaseException) -> bool:

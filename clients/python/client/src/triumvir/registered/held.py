@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
-from ..attempts import causes, mysql_number, sqlstate
+from ..attempts import causes, is_read_only, mysql_number
 from ..drivers import identity, sql
 from ..drivers.branch import ALREADY_OPEN, mistake_behind
 from ..drivers.inbox import claim
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from .block import Block
 
 POLL = 0.001
-# The errors of a read-only server. It may be the former primary, which a new connection would not reach.
-READ_ONLY = ("25006", 1290, 1792, 1836)
 
 
 class Held:
@@ -215,11 +213,7 @@ class Held:
                 yield from self.roll_back_xa()
             if not (close and is_prepared):
                 yield from result_of(driver.rollback())
-            self.is_spent = close or (not is_prepared and self.has_met_read_only())
-
-    def has_met_read_only(self) -> bool:
-        found = (cause for error in [*self.state.database_errors] for cause in causes(error))
-        return any((mysql_number(cause) or sqlstate(cause)) in READ_ONLY for cause in found)
+            self.is_spent = close or (not is_prepared and any(map(is_read_only, [*self.state.database_errors])))
 
     def give_back(self) -> Steps[None]:
         def release(driver: Driver) -> Steps[None]:
