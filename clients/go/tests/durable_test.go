@@ -221,3 +221,22 @@ func TestAConnectionToAReadOnlyServerDoesNotStayInThePool(t *testing.T) {
 	ok(t, orders.Ask(t.Context(), session, &after))
 	equal(t, err != nil && after != before, true)
 }
+
+func TestASessionThatHasBecomeReadOnlyIsReplaced(t *testing.T) {
+	demote := "set session " + either("characteristics as ", "") + "transaction read only"
+	for _, library := range libraries.All {
+		t.Run(library.Name, func(t *testing.T) {
+			orders, config := ordersWith(t, library, dsn("orders"))
+			own := must(triumvir.New(config))
+			write := func(ctx Context, _ *Transaction) error { return orders.Write(ctx, newRow().n()) }
+			ok(t, orders.Exec(t.Context(), demote))
+			equal(t, own.Transact(t.Context(), write) != nil, true)
+			ok(t, own.Transact(t.Context(), write))
+
+			ctx, order := workingWith(t, own, local(func(ctx Context, _ *Attempt) (any, error) { return nil, write(ctx, nil) }))
+			reaches(t, must(order.Start(ctx, "before", nil)), "done")
+			ok(t, orders.Exec(t.Context(), demote))
+			reaches(t, must(order.Start(ctx, "after", nil)), "done")
+		})
+	}
+}

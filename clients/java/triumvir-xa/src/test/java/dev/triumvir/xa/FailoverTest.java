@@ -86,6 +86,29 @@ class FailoverTest extends Scenario {
     }
 
     @Tag("long")
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "mariadb"})
+    void rule20PoolsLeaveAFormerPrimaryThatKeepsItsSessionsReadOnly(String kind) throws Exception {
+        begin(kind);
+        Triumvir survivor = start(survivor());
+        XADataSource moving = follow(survivor, new Faults());
+        Session pooled = connect(at(pair.first), moving);
+        awaitHealthy(survivor);
+        if (kind.equals("postgres")) {
+            // A restart as a standby would end the sessions.
+            pair.first.execute("stock", "alter system set default_transaction_read_only = on", "select pg_reload_conf()");
+        } else {
+            pair.demote();
+        }
+        pair.promote();
+        pair.router.switchTo(pair.second);
+
+        Await.until("the end of the pooled connection", () -> pooled.sql().isClosed());
+        put("a", connect(survivor, orders()), connect(at(pair.second), moving));
+        assertThat(at(pair.second).items()).containsExactly("a");
+    }
+
+    @Tag("long")
     @KeptAndBroken(in = "Recovery", replace = "hasSeenPrimary |= scan.site().isPrimary();", with = "")
     void rule20AUrlThatLeadsToADemotedPrimaryIsReported(boolean kept) throws Exception {
         begin("postgres");
