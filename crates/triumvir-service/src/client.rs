@@ -152,12 +152,22 @@ impl Client {
         answer
     }
 
-    /// Opens a connection, with its TLS handshake, and closes it without a request.
+    /// Opens a new connection, and closes it without one of the three calls.
     pub(crate) async fn check_connection(&self) -> Result<(), String> {
-        match &self.transport {
-            Transport::Http(endpoint) => endpoint.check_connection().await,
-            Transport::Grpc(grpc) => grpc.check_connection().await,
-        }
+        let check = async {
+            match &self.transport {
+                Transport::Http(endpoint) => endpoint.check_connection().await,
+                Transport::Grpc(grpc) => grpc.check_connection().await,
+            }
+        };
+        let checked = timeout_at(Instant::now() + self.call_timeout, check).await;
+        checked.unwrap_or_else(|_| Err(format!("no connection within {:?}", self.call_timeout)))
+    }
+
+    /// Whether `abort` may follow a `prepare` that has been without an answer since `began`. A gRPC server cancels each call
+    /// at its deadline, so no repetition of a slow one would ever end.
+    pub(crate) fn gives_up(&self, began: Instant) -> bool {
+        matches!(self.transport, Transport::Grpc(_)) && began.elapsed() >= self.call_timeout
     }
 }
 

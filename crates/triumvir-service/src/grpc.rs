@@ -1,6 +1,7 @@
 //! Calls a service that implements `triumvir.participant.v1.Participant`.
 
 use std::error::Error;
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -8,13 +9,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::{HeaderMap, Uri};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
+use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::value::RawValue;
 use tokio::net::TcpStream;
 use tonic::metadata::MetadataMap;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt as _};
 use triumvir_participant::Refusal;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
@@ -29,11 +33,14 @@ use crate::{Secret, ServiceConfig, StartError, explain, tls};
 /// All calls wait behind a connection that is being opened, and a `prepare` should still get a second chance.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
+type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
+/// Unlike the channel of tonic, this passes no call through a task of its own.
+type Channel = legacy::Client<BoxCloneSyncService<Uri, Stream, io::Error>, tonic::body::Body>;
+
 #[derive(Debug)]
 pub(crate) struct Grpc {
     dialer: Dialer,
-    /// Made at the first call, because a channel needs a runtime.
-    channel: Mutex<Option<Channel>>,
+    channel: Mutex<Channel>,
     secret: Option<Secret>,
     call_timeout: Duration,
 }
@@ -56,7 +63,17 @@ impl Dialer {
         Ok(config)
     }
 
-    async fn connect(self) -> Result<MaybeHttpsStream<TokioIo<TcpStream>>, BoxError> {
+    fn channel(&self) -> Channel {
+        let dialer = self.clone();
+        let connect =
+            tower::service_fn(move |_| dialer.clone().connect()).map_err(io::Error::other);
+        legacy::Client::builder(TokioExecutor::new())
+            .http2_only(true)
+            .pool_idle_timeout(None)
+            .build(BoxCloneSyncService::new(connect))
+    }
+
+    async fn connect(self) -> Result<Stream, BoxError> {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -85,43 +102,43 @@ impl Grpc {
             return Err(StartError::Unsigned);
         }
         Ok(Self {
+            channel: dialer.channel().into(),
             dialer,
-            channel: Mutex::default(),
             secret: config.secret.clone(),
             call_timeout: config.call_timeout,
         })
     }
 
+    /// With TLS 1.3, only a call shows that the server has accepted the adapter's certificate. Any answer will do, so the
+    /// server needs no health service.
     pub(crate) async fn check_connection(&self) -> Result<(), String> {
-        let opened = self.dialer.clone().connect().await;
-        opened.map(drop).map_err(|error| explain(&*error))
+        let mut health = HealthClient::with_origin(self.dialer.channel(), self.dialer.uri.clone());
+        let status = health.check(HealthCheckRequest::default()).await.err();
+        let cause = status.as_ref().and_then(Error::source);
+        cause.map_or(Ok(()), |cause| Err(explain(cause)))
     }
 
     /// Gives later calls a new connection, because this one may be dead. Pings would show that, too, but stock servers
     /// close a connection that sends them often.
     pub(crate) fn abandon_connection(&self) {
-        *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = self.dialer.channel();
     }
 
     fn client(&self) -> ParticipantClient<Channel> {
-        let mut channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
-        let channel = channel.get_or_insert_with(|| {
-            let dialer = self.dialer.clone();
-            // The dialer has the address. For `https` in this place, tonic would add TLS of its own.
-            Channel::from_static("http://service")
-                .origin(dialer.uri.clone())
-                .connect_with_connector_lazy(tower::service_fn(move |_| dialer.clone().connect()))
-        });
-        ParticipantClient::new(channel.clone()).max_decoding_message_size(PAYLOAD_BYTES_MAX)
+        let channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        ParticipantClient::with_origin(channel.clone(), self.dialer.uri.clone())
+            .max_decoding_message_size(PAYLOAD_BYTES_MAX)
     }
 
     pub(crate) async fn ask(&self, question: &Question<'_>, mut headers: HeaderMap) -> Answer {
         let request = question.request.map_or("", RawValue::get).to_owned();
-        headers.extend(identifying_headers(
-            &question.id(),
-            self.secret.as_ref(),
-            request.as_bytes(),
-        ));
+        if let Some(secret) = &self.secret {
+            headers.extend(identifying_headers(
+                &question.id(),
+                Some(secret),
+                request.as_bytes(),
+            ));
+        }
         let mut head = Request::new(());
         *head.metadata_mut() = MetadataMap::from_headers(headers);
         head.set_timeout(self.call_timeout);
@@ -184,10 +201,11 @@ fn failure(status: &Status) -> Answer {
     // A status with a cause was made here, from the failure of a connection.
     if let Some(cause) = status.source() {
         let mut causes = std::iter::successors(Some(cause), |&it| it.source());
-        let arrived = match causes.any(<dyn Error>::is::<tonic::ConnectError>) {
-            true => Arrived::No,
-            false => Arrived::Perhaps,
-        };
+        let arrived =
+            match causes.any(|it| it.downcast_ref().is_some_and(legacy::Error::is_connect)) {
+                true => Arrived::No,
+                false => Arrived::Perhaps,
+            };
         let why = explain(cause);
         return Answer::Failed { why, arrived };
     }

@@ -8,7 +8,8 @@
 //!
 //! Before changing anything here: the next call for a transaction is sent only after the previous one was
 //! answered. In particular, `abort` never overtakes a `prepare` that may still be on its way, also after a
-//! crash of this process. So the [`ledger`] has each transaction from before its first call.
+//! crash of this process. So the [`ledger`] has each transaction from before its first call. Over gRPC, `abort`
+//! also follows once the deadline of the first `prepare` has passed.
 //!
 //! If the journal is in a database, a write fails when another copy has taken over, and that one may have voted YES. So no
 //! call may follow a write that has failed. One call that a former holder was about to make can still come late.
@@ -20,6 +21,7 @@ mod grpc;
 mod http;
 mod ledger;
 mod open;
+mod outage;
 mod resource;
 mod signature;
 mod stages;

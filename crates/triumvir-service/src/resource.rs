@@ -21,6 +21,7 @@ use triumvir_wire::v1::ServiceBranch;
 use crate::client::{Answer, Arrived, Call, Client};
 use crate::ledger::{self, Ledger};
 use crate::open::OpenCalls;
+use crate::outage::Outage;
 use crate::stages::{Stage, Stages, is_forgotten};
 use crate::{ServiceConfig, StartError};
 
@@ -39,7 +40,8 @@ pub struct Service(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    client: Client,
+    client: Arc<Client>,
+    outage: Arc<Outage>,
     ledger: Ledger,
     lease: Lease,
     stages: Stages,
@@ -74,7 +76,8 @@ impl Service {
         // The first call shows whether the service answers.
         metrics::gauge!("triumvir_adapter_up").set(1.0);
         Ok(Self(Arc::new(Shared {
-            client: Client::new(&participant.name, config)?,
+            client: Client::new(&participant.name, config)?.into(),
+            outage: Arc::default(),
             ledger: Ledger::new(folder),
             lease: Lease::new(folder),
             stages: Stages::default(),
@@ -106,7 +109,11 @@ impl Shared {
         #[cfg(feature = "failpoints")]
         triumvir_participant::failpoint::reach("service::before-call");
         let trace = self.stages.trace(txn);
-        self.client.call(txn, call, request, trace).await
+        let answer = self.client.call(txn, call, request, trace).await;
+        if matches!(answer, Answer::Failed { arrived, .. } if arrived < Arrived::Yes) {
+            self.outage.suspect(&self.client);
+        }
+        answer
     }
 
     /// Lets the service prepare, and tells it to abort if the vote is not YES.
@@ -140,7 +147,7 @@ impl Shared {
         let (mut may_have_arrived, mut vote) = (vote.is_none(), vote);
         // The call of a former holder may still come. `abort` tells the service to refuse it.
         let may_come_late = vote.is_none() && self.ledger.has_copies();
-        let (until, mut pauses) = (Instant::now() + PREPARE_MAX, pauses());
+        let (began, mut pauses) = (Instant::now(), pauses());
         loop {
             let has_answered = match self.call(txn, Call::Prepare, Some(request)).await {
                 Answer::Done(body) => {
@@ -170,7 +177,7 @@ impl Shared {
                     may_have_arrived |= arrived > Arrived::No;
                     tracing::debug!(%txn, why, "the service has not prepared");
                     self.open.failed(txn, &why, arrived > Arrived::No);
-                    if Instant::now() > until {
+                    if began.elapsed() > PREPARE_MAX {
                         vote.take().map(|vote| vote.send(Err(unavailable(why))));
                     }
                     arrived == Arrived::Yes
@@ -179,7 +186,7 @@ impl Shared {
             let is_needed = vote.as_ref().is_some_and(|vote| !vote.is_closed());
             match is_needed {
                 false if !may_have_arrived => return Next::Nothing,
-                false if has_answered => return Next::Release,
+                false if has_answered || self.client.gives_up(began) => return Next::Release,
                 _ => {}
             }
             sleep(pauses.next().unwrap_or(PAUSE_MAX)).await;
@@ -311,6 +318,10 @@ impl Resource for Service {
 
     fn traced(&self, txn: TxnId, parent: String) {
         self.0.stages.set_trace(txn, parent);
+    }
+
+    fn trouble(&self) -> Option<String> {
+        self.0.outage.trouble()
     }
 
     fn drained(&self, drained: bool) {
