@@ -6,6 +6,7 @@ mod once;
 mod open;
 mod postgres;
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ pub(crate) struct Branch {
     pub(crate) terms: Terms,
     /// `None` once the branch has ended.
     pub(crate) session: Option<Box<dyn Session>>,
+    pool: Arc<dyn Any + Send + Sync>,
     checked: Arc<Checked>,
     classify: Classify,
     savepoints: usize,

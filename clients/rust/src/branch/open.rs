@@ -19,6 +19,18 @@ pub(crate) struct Checked {
 }
 
 impl Branch {
+    /// Checks that work for `database` belongs on this connection. Another pool can have another server, user or schema.
+    pub(crate) fn check_serves<D>(&self, database: &Database<D>) -> Result<(), Error> {
+        let mistake = if !std::ptr::addr_eq(Arc::as_ptr(&self.pool), Arc::as_ptr(&database.pool)) {
+            "the transaction uses another `Database` of this name. Make one, and clone it"
+        } else if database.isolation.is_some() && database.isolation != self.terms.isolation {
+            "only the first `tx.at` can set the isolation level"
+        } else {
+            return Ok(());
+        };
+        Err(Error::mistake(&database.name, mistake))
+    }
+
     pub(crate) async fn open<D: Driver>(
         cluster: &Cluster,
         database: &Database<D>,
@@ -49,6 +61,7 @@ impl Branch {
         Ok(Self {
             terms,
             session: Some(Box::new(session)),
+            pool: database.pool.clone(),
             checked,
             classify: D::cause,
             savepoints: 0,

@@ -10,7 +10,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::branch::Branch;
 use crate::driver::Driver;
 
-const CHECKED: &str = "`Connection::new` has checked the type";
+const CHECKED: &str = "the branch is from a pool of this type";
 
 /// The transaction's connection to one database. It dereferences to the connection of the [driver](crate::driver).
 /// Dropping it ends nothing: the next [`Tx::at`](crate::Tx::at) gets the same connection.
@@ -20,13 +20,11 @@ pub struct Connection<'tx, D> {
 }
 
 impl<D: Driver> Connection<'_, D> {
-    /// `None` if the branch is of another driver.
-    pub(super) fn new(slot: OwnedMutexGuard<Option<Branch>>) -> Option<Self> {
-        let connection = Self {
+    pub(super) fn new(slot: OwnedMutexGuard<Option<Branch>>) -> Self {
+        Self {
             slot,
             borrow: PhantomData,
-        };
-        connection.session().is_some().then_some(connection)
+        }
     }
 
     fn session(&self) -> Option<&D::Session> {

@@ -64,20 +64,14 @@ impl Tx<'_> {
     ) -> BoxFuture<'tx, Result<Connection<'tx, D>, Error>> {
         let database = database.clone();
         Box::pin(async move {
-            let (name, mut slot) = (&database.name, self.slot(&database)?);
+            let mut slot = self.slot(&database)?;
             let branch = match &mut *slot {
                 Some(branch) => branch,
                 empty => empty.insert(self.open(&database).await?),
             };
-            if database.isolation.is_some() && database.isolation != branch.terms.isolation {
-                return Err(Error::mistake(
-                    name,
-                    "only the first `tx.at` can set the isolation level",
-                ));
-            }
+            branch.check_serves(&database)?;
             branch.deepen(self.depth).await?;
-            Connection::new(slot)
-                .ok_or_else(|| Error::mistake(name, "the transaction uses another driver for it"))
+            Ok(Connection::new(slot))
         })
     }
 

@@ -54,18 +54,17 @@ pub(crate) async fn an_early_return_and_a_panic_leave_nothing<L: Library>() -> R
 }
 
 pub(crate) async fn a_future_may_be_dropped_at_every_await<L: Library>() -> Result<()> {
-    let shop = Shop::<L>::open().await?;
+    let mut shop = Shop::<L>::open().await?;
     let mut before = 0;
     for awaits in 1.. {
         // Each round also has the awaits of the first connection to the cluster, and of the identity check.
         let triumvir = cluster().await.builder().build()?;
-        let (orders, has_returned) = (
-            Database::new("orders", shop.pools[0].clone()),
-            AtomicBool::new(false),
-        );
+        shop.orders = Database::new("orders", shop.pools[0].clone());
+        let has_returned = AtomicBool::new(false);
         let mut transaction = Box::pin(triumvir.transact(async |mut tx| {
             has_returned.store(false, Relaxed);
-            tx.once(&orders, &shop.table, format!("{awaits}")).await?;
+            tx.once(&shop.orders, &shop.table, format!("{awaits}"))
+                .await?;
             tx.savepoint(async |tx| shop.add(&tx, 1).await).await?;
             has_returned.store(true, Relaxed);
             Ok(())
@@ -153,6 +152,11 @@ pub(crate) async fn a_wrong_url_is_refused_before_any_work<L: Library>() -> Resu
         .triumvir
         .transact(async |tx| L::send(&tx, &wrong, &shop.addition(1)).await);
     assert_mistake(ended.await, "Check the pool's URL");
+    let ended = shop.triumvir.transact(async |tx| {
+        shop.add(&tx, 1).await?;
+        L::send(&tx, &wrong, &shop.addition(1)).await
+    });
+    assert_mistake(ended.await, "another `Database`");
     assert_eq!(shop.counters().await?, [0, 0]);
     Ok(())
 }

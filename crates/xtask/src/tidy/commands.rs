@@ -135,7 +135,7 @@ fn missing(code: &str, commands: &Commands) -> Vec<String> {
                 && word
                     .bytes()
                     .all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-            if matches!(*word, "|" | "&&" | "&" | ";" | "#" | "…" | "--") {
+            if matches!(*word, "|" | "&&" | "&" | ";" | "#" | "…" | "--" | "=") {
                 break;
             } else if let Some(option) = word.strip_prefix("--") {
                 let end = option.find(|c: char| !(c.is_ascii_alphanumeric() || c == '-'));
