@@ -13,7 +13,7 @@ pub enum Error {
     #[error(transparent)]
     Work(anyhow::Error),
     /// The work has made a mistake, which the text names.
-    #[error("nothing is committed: {0}")]
+    #[error("the transaction is aborted: {0}")]
     NotPrepared(String),
     /// A transaction with the same [`once`](crate::Tx::once) has committed before.
     #[error("this message was handled before")]

@@ -13,6 +13,11 @@ pub(super) trait Dialect: Send + Sync {
 
     fn rollback(&self, terms: &Terms) -> String;
 
+    /// A statement that fails with the SQLSTATE 34000 if the work has ended the transaction.
+    fn close_guard(&self, _: &Terms) -> Option<String> {
+        None
+    }
+
     /// A query that names a mistake of the work, if there is one.
     fn mistake_query(&self, _: &Terms) -> Option<&'static str> {
         None

@@ -19,6 +19,7 @@ use crate::{Error, Isolation};
 
 /// After this time, the connection is closed instead. A statement of the work may still be running.
 const ROLLBACK_MAX: Duration = Duration::from_secs(1);
+const CHECK_MAX: Duration = Duration::from_secs(5);
 const SWALLOWED: &str =
     "a statement has failed, and the work went on. To go on after an error, use `tx.savepoint`";
 
@@ -77,6 +78,8 @@ impl Branch {
     async fn execute(&mut self, statements: &str) -> Result<(), Error> {
         self.check_failure()?;
         let done = self.session().execute(statements).await;
+        // This can be the unread error of an earlier statement, which a later savepoint must not take for its own.
+        self.failure = done.as_ref().err().map(ToString::to_string);
         done.map_err(|error| self.explain(error))
     }
 
@@ -113,13 +116,29 @@ impl Branch {
         prepared.map(|()| part).map_err(|error| self.explain(error))
     }
 
-    pub(crate) async fn roll_back(mut self) {
-        self.rollback().await;
+    /// Ends the branch of work that has failed. Returns a truer error if that work has ended the transaction itself.
+    pub(crate) async fn fail(mut self, cause: Option<&Cause>) -> Option<Error> {
+        // These are the errors of the guard and of the fence. Without the fence, any error can hide a leak.
+        let is_suspect = cause.is_some_and(|it| it.is("22P02", &[]) || it.is_read_only());
+        let check = self.checked.dialect.close_guard(&self.terms);
+        let mut truer = None;
+        if let Some(check) = check.filter(|_| is_suspect || !self.checked.dialect.is_fenced())
+            && let Ok(Err(error)) =
+                tokio::time::timeout(CHECK_MAX, self.session().execute(&check)).await
+            && Cause::of(&error, self.classify).is_some_and(|it| it.is("34000", &[]))
+        {
+            truer = Some(self.explain(error));
+        }
+        match cause.is_some_and(Cause::is_read_only) {
+            // The server may be a former primary, so the pool must not get this connection back.
+            true => self.session = None,
+            false => self.roll_back().await,
+        }
+        truer
     }
 
-    /// Keeps the connection from its pool. The server rolls back.
-    pub(crate) fn close(mut self) {
-        self.session = None;
+    pub(crate) async fn roll_back(mut self) {
+        self.rollback().await;
     }
 
     fn rollback(&mut self) -> impl Future<Output = ()> + use<> {
@@ -149,7 +168,8 @@ impl Branch {
             }
             "34000" | "25P01" | "3B001" => Error::mistake(
                 name,
-                "the work has sent COMMIT or ROLLBACK. Return `Ok` or an error instead",
+                "the work has sent COMMIT or ROLLBACK, or dropped an inner BEGIN half way. Only what it has committed past \
+                 the guard stays. Return `Ok` or an error instead",
             ),
             _ => Error::Work(error),
         }

@@ -103,6 +103,13 @@ impl Dialect for Postgres {
         format!("ROLLBACK; BEGIN; {}; COMMIT", self.unfence())
     }
 
+    fn close_guard(&self, terms: &Terms) -> Option<String> {
+        Statements::postgres(&terms.name, terms.txn, "")
+            .last
+            .into_iter()
+            .next()
+    }
+
     fn mistake_query(&self, terms: &Terms) -> Option<&'static str> {
         let keeps_snapshot = terms
             .isolation

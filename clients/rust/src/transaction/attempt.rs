@@ -141,11 +141,18 @@ impl Attempt {
             }
             (_, Some(error), _) | (Err(error), ..) | (.., Some(error)) => error,
         };
-        match self.cause(&error).is_some_and(|it| it.is_read_only()) {
-            true => branches.into_iter().for_each(Branch::close),
-            false => _ = join_all(branches.into_iter().map(Branch::roll_back)).await,
-        }
-        Err(error)
+        let cause = self.cause(&error);
+        let truer = join_all(
+            branches
+                .into_iter()
+                .map(|branch| branch.fail(cause.as_ref())),
+        )
+        .await;
+        let worst = truer
+            .into_iter()
+            .flatten()
+            .max_by_key(|it| matches!(it, Error::Leaked(_)));
+        Err(worst.unwrap_or(error))
     }
 
     pub(super) fn participants(&self) -> Vec<String> {

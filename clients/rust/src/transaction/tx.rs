@@ -25,7 +25,7 @@ tokio::task_local! {
     static CURRENT: (Arc<Attempt>, usize);
 }
 
-/// One attempt at a transaction. Pass it to other functions as `&Tx`.
+/// One attempt at a transaction. Pass it to other functions as `&Tx<'_>`.
 ///
 /// It cannot move to another task, whose work could come after the commit. Use `tokio::try_join!` instead.
 ///

@@ -207,11 +207,12 @@ pub(crate) async fn a_lost_connection_is_retried<L: Library>() -> Result<()> {
         "select pg_terminate_backend(pg_backend_pid())"
     };
     let ended = shop.triumvir.transact(async |tx| {
-        shop.add(&tx, 1).await?;
-        match tx.attempt() {
-            1 => L::send(&tx, &shop.stock, kill).await,
-            _ => Ok(()),
+        L::send(&tx, &shop.orders, &shop.addition(1)).await?;
+        if tx.attempt() == 1 {
+            // MySQL reports only an interrupted statement here. The next one meets the lost connection.
+            L::send(&tx, &shop.stock, kill).await.unwrap_err();
         }
+        L::send(&tx, &shop.stock, &shop.addition(1)).await
     });
     ended.await?;
     assert_eq!(shop.counters().await?, [1, 1]);

@@ -2,6 +2,7 @@
 
 mod contract;
 mod libraries;
+mod mysql;
 mod postgres;
 mod shop;
 mod without_drivers;

@@ -274,7 +274,23 @@ async fn behind_a_pooler_there_is_no_fence() -> Result<()> {
     // This is retried until the pooler listens.
     send(&shop.addition(1)).await?;
     assert!(matches!(send("ROLLBACK").await, Err(Error::Leaked(_))));
+    let conflict = "ROLLBACK; do $$ begin raise serialization_failure; end $$";
+    assert!(matches!(send(conflict).await, Err(Error::Leaked(_))));
     pool.send_alone(&shop.addition(1)).await?;
     assert_eq!(shop.counters().await?, [0, 2]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_errors_of_the_guard_and_the_fence_name_the_mistake() -> Result<()> {
+    let shop = Shop::<PgPool>::open().await?;
+    for stray in ["COMMIT", "ROLLBACK"] {
+        let ended = shop.triumvir.transact(async |tx| {
+            PgPool::send(&tx, &shop.stock, stray).await?;
+            shop.add(&tx, 1).await
+        });
+        assert_mistake(ended.await, "has sent COMMIT or ROLLBACK");
+    }
+    assert_eq!(shop.counters().await?, [0, 0]);
     Ok(())
 }
