@@ -42,7 +42,7 @@ def read_parcels() -> Counter[int]:
 def read_payments() -> set[str]:
     """The transactions whose payment is real."""
     with sqlite3.connect("payments.db") as database:
-        return {txn for (txn,) in database.execute("select txn from payments where state = 'paid'")}
+        return {txn[:36] for (txn,) in database.execute("select txn from payments where state = 'paid'")}
 
 
 def read_orders() -> dict[int, tuple[str, bool]]:

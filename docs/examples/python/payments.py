@@ -77,7 +77,8 @@ class Payments(BaseHTTPRequestHandler):
         with connect() as database:
             database.execute("begin immediate")
             run = CALLS[call["call"]]
-            status, answer = run(database, call["transaction"], call.get("request"))
+            reservation = f"{call['transaction']}/{call['participant']}"
+            status, answer = run(database, reservation, call.get("request"))
             database.execute("commit")
         self.answer(status, answer)
 

@@ -85,8 +85,12 @@ impl Service {
     pub(crate) async fn calls(&self) -> anyhow::Result<BTreeMap<String, Vec<(String, u16)>>> {
         let all: Vec<(String, String, u16)> = serde_json::from_value(self.get("/calls").await?)?;
         let mut calls: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (txn, call, status) in all {
-            calls.entry(txn).or_default().push((call, status));
+        for (reservation, call, status) in all {
+            let (txn, _) = reservation.split_once('/').context("no participant")?;
+            calls
+                .entry(txn.to_owned())
+                .or_default()
+                .push((call, status));
         }
         Ok(calls)
     }

@@ -60,10 +60,10 @@ func (i inventory) Prepare(ctx context.Context, call *pb.PrepareRequest) (*pb.Pr
 	}
 	var state string
 	err := pgx.BeginFunc(ctx, i.pool, func(local pgx.Tx) error {
-		if err := w.reserve(ctx, local, call.Transaction); err != nil {
+		if err := w.reserve(ctx, local, key(call.Transaction, call.Participant)); err != nil {
 			return err
 		}
-		return local.QueryRow(ctx, stateOf, call.Transaction).Scan(&state)
+		return local.QueryRow(ctx, stateOf, key(call.Transaction, call.Participant)).Scan(&state)
 	})
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
@@ -76,7 +76,7 @@ func (i inventory) Prepare(ctx context.Context, call *pb.PrepareRequest) (*pb.Pr
 }
 
 func (i inventory) Commit(ctx context.Context, call *pb.CommitRequest) (*pb.CommitResponse, error) {
-	sold, err := i.pool.Exec(ctx, end, "sold", call.Transaction)
+	sold, err := i.pool.Exec(ctx, end, "sold", key(call.Transaction, call.Participant))
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
@@ -88,12 +88,15 @@ func (i inventory) Commit(ctx context.Context, call *pb.CommitRequest) (*pb.Comm
 
 func (i inventory) Abort(ctx context.Context, call *pb.AbortRequest) (*pb.AbortResponse, error) {
 	for _, statement := range []string{remember, release} {
-		if _, err := i.pool.Exec(ctx, statement, call.Transaction); err != nil {
+		if _, err := i.pool.Exec(ctx, statement, key(call.Transaction, call.Participant)); err != nil {
 			return nil, status.Error(codes.Internal, err.Error())
 		}
 	}
 	return &pb.AbortResponse{}, nil
 }
+
+// key identifies a reservation.
+func key(transaction, participant string) string { return transaction + "/" + participant }
 
 func main() {
 	url, address := os.Getenv("INVENTORY_URL"), os.Getenv("INVENTORY_ADDRESS")

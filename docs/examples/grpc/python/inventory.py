@@ -24,6 +24,11 @@ RELEASE = """
 THREADS = 10
 
 
+def key(request: pb.PrepareRequest | pb.CommitRequest | pb.AbortRequest) -> str:
+    """Identifies a reservation."""
+    return f"{request.transaction}/{request.participant}"
+
+
 def wanted(request: str, context: grpc.ServicerContext) -> tuple[str, str, int]:
     with suppress(KeyError, TypeError, ValueError):
         fields = json.loads(request)
@@ -50,24 +55,24 @@ class Inventory(ParticipantServicer):
         order, item, quantity = wanted(request.request, context)
         with self.transaction(context) as local:
             # A copy of this call waits at this row, and then gets the same vote.
-            is_new = local.execute(RESERVE, [request.transaction, order, item, quantity]).rowcount == 1
+            is_new = local.execute(RESERVE, [key(request), order, item, quantity]).rowcount == 1
             if is_new and local.execute(TAKE, [quantity, item]).rowcount == 0:
-                local.execute(END, ["released", request.transaction])
-            [(state,)] = local.execute(STATE, [request.transaction])
+                local.execute(END, ["released", key(request)])
+            [(state,)] = local.execute(STATE, [key(request)])
         if state == "released":
             return pb.PrepareResponse(no=pb.No(word="sold-out", text=f"cannot reserve {quantity} of {item}"))
         return pb.PrepareResponse(yes=pb.Yes())
 
     def Commit(self, request: pb.CommitRequest, context: grpc.ServicerContext) -> pb.CommitResponse:
         with self.transaction(context) as local:
-            if local.execute(END, ["sold", request.transaction]).rowcount == 0:
+            if local.execute(END, ["sold", key(request)]).rowcount == 0:
                 context.abort(grpc.StatusCode.DATA_LOSS, "the reservation is lost")
         return pb.CommitResponse()
 
     def Abort(self, request: pb.AbortRequest, context: grpc.ServicerContext) -> pb.AbortResponse:
         with self.transaction(context) as local:
             for statement in REMEMBER, RELEASE:
-                local.execute(statement, [request.transaction])
+                local.execute(statement, [key(request)])
         return pb.AbortResponse()
 
 

@@ -81,7 +81,7 @@ impl Participant for Inventory {
             ));
         };
         let vote = self
-            .reserve(&call.transaction, &wanted)
+            .reserve(&key(&call.transaction, &call.participant), &wanted)
             .await
             .map_err(internal)?;
         Ok(Response::new(v1::PrepareResponse { vote: Some(vote) }))
@@ -91,7 +91,10 @@ impl Participant for Inventory {
         &self,
         call: Request<v1::CommitRequest>,
     ) -> Result<Response<v1::CommitResponse>, Status> {
-        let sell = query(END).bind("sold").bind(call.into_inner().transaction);
+        let call = call.into_inner();
+        let sell = query(END)
+            .bind("sold")
+            .bind(key(&call.transaction, &call.participant));
         match sell
             .execute(&self.0)
             .await
@@ -107,12 +110,18 @@ impl Participant for Inventory {
         &self,
         call: Request<v1::AbortRequest>,
     ) -> Result<Response<v1::AbortResponse>, Status> {
+        let call = call.into_inner();
         for statement in [REMEMBER, RELEASE] {
-            let statement = query(statement).bind(&call.get_ref().transaction);
+            let statement = query(statement).bind(key(&call.transaction, &call.participant));
             statement.execute(&self.0).await.map_err(internal)?;
         }
         Ok(Response::new(v1::AbortResponse {}))
     }
+}
+
+/// Identifies a reservation.
+fn key(transaction: &str, participant: &str) -> String {
+    format!("{transaction}/{participant}")
 }
 
 fn internal(error: sqlx::Error) -> Status {
