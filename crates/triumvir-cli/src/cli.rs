@@ -158,7 +158,7 @@ pub(crate) enum ParticipantCommand {
     /// Post messages as webhooks if their transaction commits
     #[command(after_help = command::participant::webhook::HELP)]
     Webhook(command::participant::webhook::Args),
-    /// Make a service a participant, by calling it over HTTP
+    /// Make a service a participant, by calling it over HTTP or gRPC
     #[command(after_help = command::participant::service::HELP)]
     Service(command::participant::service::Args),
     /// List the transactions that have not ended at a participant, and what they wait for

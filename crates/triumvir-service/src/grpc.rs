@@ -69,6 +69,8 @@ impl Dialer {
             tower::service_fn(move |_| dialer.clone().connect()).map_err(io::Error::other);
         legacy::Client::builder(TokioExecutor::new())
             .http2_only(true)
+            // The message of a status is a header.
+            .http2_max_header_list_size(1 << 20)
             .pool_idle_timeout(None)
             .build(BoxCloneSyncService::new(connect))
     }
@@ -115,7 +117,13 @@ impl Grpc {
         let mut health = HealthClient::with_origin(self.dialer.channel(), self.dialer.uri.clone());
         let status = health.check(HealthCheckRequest::default()).await.err();
         let cause = status.as_ref().and_then(Error::source);
-        cause.map_or(Ok(()), |cause| Err(explain(cause)))
+        let hint = match self.dialer.uri.scheme_str() {
+            Some("https") => {
+                ". If the service runs, check that each side accepts the other's certificate"
+            }
+            _ => "",
+        };
+        cause.map_or(Ok(()), |cause| Err(explain(cause) + hint))
     }
 
     /// Gives later calls a new connection, because this one may be dead. Pings would show that, too, but stock servers

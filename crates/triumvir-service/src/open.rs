@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
-use triumvir_participant::{TxnId, Unfinished};
+use triumvir_participant::{Finding, TxnId, Unfinished};
 
 use crate::client::Call;
+
+/// A call that fails for so long becomes a finding.
+const FAILING_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenCalls(Mutex<BTreeMap<TxnId, Open>>);
@@ -14,6 +18,7 @@ pub(crate) struct OpenCalls(Mutex<BTreeMap<TxnId, Open>>);
 #[derive(Debug)]
 struct Open {
     call: Call,
+    began: Instant,
     failure: Option<Failure>,
     settled: Arc<Notify>,
 }
@@ -37,6 +42,7 @@ impl OpenCalls {
         let settled = Arc::new(Notify::new());
         let open = Open {
             call,
+            began: Instant::now(),
             failure: None,
             settled: settled.clone(),
         };
@@ -100,6 +106,19 @@ impl OpenCalls {
         open.inspect(|open| open.settled.notify_one()).is_some()
     }
 
+    /// Tells operators of a call that the service keeps failing at the time `now`.
+    pub(crate) fn finding(&self, now: Instant) -> Option<Finding> {
+        let is_stuck = |open: &Open| open.is_for_a_person() && now >= open.began + FAILING_FOR;
+        self.lock().values().any(is_stuck).then(|| {
+            Finding::critical(
+                "needs-operator",
+                "the service does not end some of its reservations",
+                "it keeps answering their calls with an error",
+                "`triumvir participant orphans` shows the errors. Repair the service, or use `triumvir participant settle`",
+            )
+        })
+    }
+
     /// All calls that the service has not done.
     pub(crate) fn unfinished(&self) -> Vec<Unfinished> {
         let calls = self.lock();
@@ -132,5 +151,23 @@ impl Open {
             Some(Failure { why, .. }) => format!("the service to do `{call}`: {why}"),
             None => format!("the service to do `{call}`"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_that_keeps_failing_is_a_finding() {
+        let (calls, txn, began) = (OpenCalls::default(), TxnId::at_millis(1), Instant::now());
+        let later = began + 100 * FAILING_FOR;
+        let attempts = async {
+            assert!(calls.finding(later).is_none());
+            calls.failed(txn, "500", true);
+            assert!(calls.finding(began).is_none() && calls.finding(later).is_some());
+        };
+        calls.run(txn, Call::Commit, attempts).await;
+        assert!(calls.finding(later).is_none());
     }
 }

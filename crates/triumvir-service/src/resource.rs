@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use triumvir_adapter::malformed;
 use triumvir_participant::{
-    BranchId, Config, DataFolder, Decision, Lease, Payload, Prepared, Recovered, Refusal,
+    BranchId, Config, DataFolder, Decision, Finding, Lease, Payload, Prepared, Recovered, Refusal,
     Registered, Resource, ResourceError, TxnId, Unfinished, Write, WriteError,
 };
 use triumvir_wire::v1::ServiceBranch;
@@ -322,6 +322,10 @@ impl Resource for Service {
 
     fn trouble(&self) -> Option<String> {
         self.0.outage.trouble()
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        Vec::from_iter(self.0.open.finding(Instant::now().into_std()))
     }
 
     fn drained(&self, drained: bool) {
