@@ -25,7 +25,7 @@ async fn suite(
 }
 
 /// Like [`suite`], in a folder that may contain programs for the tests.
-async fn suite_in(
+pub(crate) async fn suite_in(
     folder: &tempfile::TempDir,
     file: &str,
     options: &[&str],
@@ -86,7 +86,13 @@ async fn some_of_example(
 
 #[tokio::test]
 async fn a_key_value_participant_keeps_its_promises() -> anyhow::Result<()> {
-    let untested = ["store-prepared", "store-committing", "by-hand", "abandoned"];
+    let untested = [
+        "store-prepared",
+        "store-committing",
+        "by-hand",
+        "abandoned",
+        "reservations",
+    ];
     example("kv", &[], &untested).await
 }
 
@@ -94,7 +100,12 @@ async fn a_key_value_participant_keeps_its_promises() -> anyhow::Result<()> {
 async fn a_postgres_database_keeps_its_promises() -> anyhow::Result<()> {
     let server = Postgres::start(&[]).await?;
     let url = server.url("postgres");
-    example("postgres", &[("TRIUMVIR_URL", &url)], &["reads"]).await
+    example(
+        "postgres",
+        &[("TRIUMVIR_URL", &url)],
+        &["reads", "reservations"],
+    )
+    .await
 }
 
 /// The promises for which the suite puts a journal back.
@@ -111,7 +122,7 @@ async fn a_copy_for_postgres_keeps_its_promises_when_writes_are_taken_back() -> 
 
 #[tokio::test]
 async fn soak_a_copy_for_postgres_keeps_its_promises() -> anyhow::Result<()> {
-    postgres_copy(&[], &["reads"]).await
+    postgres_copy(&[], &["reads", "reservations"]).await
 }
 
 async fn postgres_copy(options: &[&str], untested: &[&str]) -> anyhow::Result<()> {
@@ -147,6 +158,7 @@ async fn soak_a_copy_for_nats_keeps_its_promises() -> anyhow::Result<()> {
         "store-committing",
         "by-hand",
         "abandoned",
+        "reservations",
     ];
     example("nats", &variables, &untested).await?;
     check_saved(&server).await
@@ -187,13 +199,13 @@ async fn mariadb(journal: &str) -> anyhow::Result<()> {
         ("PATH", &path),
     ];
     tokio::select! {
-        tested = example("mariadb", &variables, &["reads", "abandoned"]) => tested,
+        tested = example("mariadb", &variables, &["reads", "abandoned", "reservations"]) => tested,
         failed = keep_running(&mut server) => failed,
     }
 }
 
 /// The variable PATH with another folder in front.
-fn with_path(folder: &Path) -> anyhow::Result<String> {
+pub(crate) fn with_path(folder: &Path) -> anyhow::Result<String> {
     Ok(format!("{}:{}", folder.display(), std::env::var("PATH")?))
 }
 
@@ -310,6 +322,15 @@ async fn a_service_that_forgets_its_reservations_is_named() -> anyhow::Result<()
     Ok(())
 }
 
+#[tokio::test]
+async fn a_service_that_reserves_after_the_abort_is_named() -> anyhow::Result<()> {
+    let remember = "insert into payments values (?, '', 0, 'released') on conflict do nothing";
+    let change = |service: &str| service.replace(remember, "select ?");
+    let broken = payments(change, &["--only=reservations"], "directory").await?;
+    assert_eq!(broken, ["reservations: broken"]);
+    Ok(())
+}
+
 /// Starts the server again whenever it is killed, like a service manager.
 async fn keep_running(server: &mut Mariadb) -> anyhow::Result<()> {
     loop {
@@ -332,7 +353,8 @@ async fn broken_with(keys: &str, bug: &str, promises: &[&str]) -> anyhow::Result
         "start = '{counter} {bug}'\n\
          add = 'add {{id}}'\n\
          refuse = 'refuse {{id}}'\n\
-         count = 'cat $TRIUMVIR_DATA.store/{{id}} || true'\n{keys}"
+         count = 'cat $TRIUMVIR_DATA.store/{{id}} || true'\n\
+         reserved = 'find $TRIUMVIR_DATA.store -name \"*.prepared\" | wc -l'\n{keys}"
     );
     let only: Vec<_> = promises.iter().flat_map(|name| ["--only", *name]).collect();
     let (results, kept) = suite(&file, &only, &[]).await?;
@@ -359,6 +381,13 @@ async fn a_correct_participant_breaks_no_promise() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Proves: a store need not look for the work that a crash has left without a vote. It gets an `abort`.
+#[tokio::test]
+async fn a_store_that_waits_for_its_abort_keeps_no_reservation() -> anyhow::Result<()> {
+    assert_eq!(broken("waits-for-abort", &["reservations"]).await?, [""; 0]);
+    Ok(())
+}
+
 /// Proves: only `receipts` keeps the commit in the journal. A store that is merely late gets the commit again.
 #[tokio::test]
 async fn a_late_store_that_applies_twice_is_named() -> anyhow::Result<()> {
@@ -382,6 +411,8 @@ macro_rules! bugs {
 }
 
 bugs! {
+    a_reservation_that_is_left_behind_is_named:
+        "keeps-aborted", ["abort"], "reservations";
     prepared_work_forgotten_at_a_restart_is_named:
         "forgets-prepared", ["together", "repeats"], "crash-prepared";
     a_vote_before_the_work_is_durable_is_named:

@@ -34,7 +34,7 @@ impl Step {
     ];
 
     /// The step of a command. `None` for commands of a transaction that aborts.
-    fn of_command(message: &v1::CoordinatorMessage) -> Option<Self> {
+    pub(crate) fn of_command(message: &v1::CoordinatorMessage) -> Option<Self> {
         match message.request.as_ref()?.kind.as_ref()? {
             request::Kind::CanCommit(_) => Some(Self::CanCommit),
             request::Kind::Accept(accepted) if accepted.value() == v1::Decision::Commit => {
@@ -84,6 +84,8 @@ impl fmt::Display for Vote {
 pub(crate) struct Branch {
     /// Messages from this step on are withheld.
     hold: Option<Step>,
+    /// Whether all messages are withheld, also inquiries and aborts.
+    pub(crate) is_cut_off: bool,
     withheld_commands: Vec<v1::CoordinatorMessage>,
     withheld_answers: Vec<v1::ParticipantMessage>,
     /// All commands that the participant has received.
@@ -162,7 +164,7 @@ impl Branch {
     }
 
     fn is_held(&self, step: Option<Step>) -> bool {
-        matches!((step, self.hold), (Some(step), Some(hold)) if step >= hold)
+        self.is_cut_off || matches!((step, self.hold), (Some(step), Some(hold)) if step >= hold)
     }
 
     /// Changes the step from which messages are withheld. Returns those to pass on now.
@@ -170,7 +172,7 @@ impl Branch {
         &mut self,
         hold: Option<Step>,
     ) -> (Vec<v1::CoordinatorMessage>, Vec<v1::ParticipantMessage>) {
-        self.hold = hold;
+        (self.hold, self.is_cut_off) = (hold, false);
         let commands = std::mem::take(&mut self.withheld_commands);
         let answers = std::mem::take(&mut self.withheld_answers);
         let commands = commands.into_iter().filter(|message| self.command(message));

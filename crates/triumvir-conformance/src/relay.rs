@@ -117,12 +117,24 @@ impl Relay {
         });
     }
 
+    /// Withholds all messages of `txn`, until the next [`Self::hold`].
+    pub(crate) fn cut_off(&self, txn: TxnId) {
+        self.state
+            .send_modify(|state| state.branches.entry(txn).or_default().is_cut_off = true);
+    }
+
     /// Sends all commands of `txn` again, the latest first.
     pub(crate) fn repeat(&self, txn: TxnId) {
+        self.repeat_some(txn, |_| true);
+    }
+
+    /// The same for the commands of some steps.
+    pub(crate) fn repeat_some(&self, txn: TxnId, is_wanted: fn(Option<Step>) -> bool) {
         self.state.send_modify(|state| {
             let branch = state.branches.get(&txn);
-            let commands = branch.map(Branch::commands_backwards);
-            state.send(commands.unwrap_or_default(), Vec::new());
+            let commands = branch.into_iter().flat_map(Branch::commands_backwards);
+            let commands = commands.filter(|command| is_wanted(Step::of_command(command)));
+            state.send(commands.collect(), Vec::new());
         });
     }
 

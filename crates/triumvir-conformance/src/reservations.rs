@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use triumvir_client::{Mode, draw_txn};
 
+use crate::branch::Step;
 use crate::promises::Promise;
 use crate::stop::{Kept, Stop};
 use crate::trial::{RETRY, Trial};
 
 /// A participant may release in the background, after a restart of its store.
 const RELEASE_MAX: Duration = Duration::from_secs(20);
+
+const OPEN_CALLS: &str = "triumvir participant orphans $TRIUMVIR_NAME --output json";
 
 /// The tests that end transactions in each way.
 const ENDINGS: [Promise; 5] = [
@@ -44,7 +48,43 @@ pub(crate) async fn none_is_left(trial: &mut Trial) -> Kept {
             wait_for(trial, &line, before).await?;
         }
     }
-    Ok(())
+    let lacks = Promise::CrashVoting.missing_key(&trial.subject, trial.relay.is_copy());
+    match trial.subject.service && lacks.is_none() {
+        true => late_prepare(trial, &line, before).await,
+        false => Ok(()),
+    }
+}
+
+/// The adapter keeps a late `prepare` from its service. One whose journal is put back does not, like a former holder.
+async fn late_prepare(trial: &mut Trial, line: &str, before: u64) -> Kept {
+    trial.done.clear();
+    trial.save_journal().await?;
+    let (txn, number, work) = (draw_txn(), trial.number(), trial.subject.add.clone());
+    let asked = trial.send(txn, &work, &number, Mode::TwoPhase, Some(Step::CanCommit));
+    trial.reach(&asked, Step::CanCommit).await?;
+    trial.abort(&asked).await?;
+    let open = format!("calls=$({OPEN_CALLS}) && echo \"$calls\" | grep {txn} | wc -l");
+    wait_for(trial, &open, 0).await?;
+    // Another abort would release the reservation before it is counted.
+    trial.relay.cut_off(txn);
+    trial.crash_back().await?;
+    trial.start_participant().await?;
+    // This waits until the service has started.
+    trial.add(&number).await?;
+    trial
+        .relay
+        .repeat_some(txn, |step| step == Some(Step::CanCommit));
+    trial.vote(&asked).await?;
+    trial.note(format!("{number}: the service got `prepare` after `abort`"));
+    let after = trial.read_number(line).await?;
+    trial.relay.hold(txn, None);
+    match after > before {
+        true => Err(Stop::broken(
+            "a late `prepare` reserves nothing",
+            "it has made a reservation",
+        )),
+        false => Ok(()),
+    }
 }
 
 async fn wait_for(trial: &Trial, line: &str, before: u64) -> Kept {

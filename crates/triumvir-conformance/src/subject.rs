@@ -24,6 +24,9 @@ pub(crate) struct Subject {
     pub(crate) count: String,
     /// Prints how many transactions have prepared work in the store.
     pub(crate) reserved: Option<String>,
+    /// Whether the store is a service, which must remember an abort itself.
+    #[serde(default)]
+    pub(crate) service: bool,
     /// For how many seconds after the end of a transaction the number may be too small.
     #[serde(default)]
     pub(crate) late: u64,

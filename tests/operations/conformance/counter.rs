@@ -29,6 +29,10 @@ enum Bug {
     AppliesRefused,
     /// It changes the number at the vote.
     ShowsPrepared,
+    /// It unlocks aborted work, but keeps its file.
+    KeepsAborted,
+    /// This is no bug: at its start, it keeps the files that have no vote.
+    WaitsForAbort,
 }
 
 struct Counter {
@@ -99,6 +103,7 @@ impl Resource for Counter {
                 Some((txn, change)) if self.bug != Bug::ForgetsPrepared => {
                     self.locks().insert(change.name, *txn);
                 }
+                _ if self.bug == Bug::WaitsForAbort => {}
                 _ => std::fs::remove_file(path).map_err(ResourceError::new)?,
             }
         }
@@ -157,7 +162,10 @@ impl Resource for Counter {
     }
 
     async fn abort(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
-        self.forget(txn);
+        match self.bug {
+            Bug::KeepsAborted => self.locks().retain(|_, owner| *owner != txn),
+            _ => self.forget(txn),
+        }
         Ok(None)
     }
 }
@@ -172,6 +180,8 @@ async fn main() -> anyhow::Result<()> {
         Some("unlocks-early") => Bug::UnlocksEarly,
         Some("applies-refused") => Bug::AppliesRefused,
         Some("shows-prepared") => Bug::ShowsPrepared,
+        Some("keeps-aborted") => Bug::KeepsAborted,
+        Some("waits-for-abort") => Bug::WaitsForAbort,
         Some(other) => anyhow::bail!("unknown bug {other}"),
     };
     let data = PathBuf::from(std::env::var("TRIUMVIR_DATA")?);
