@@ -2,7 +2,9 @@
 
 mod defaults;
 mod failover;
+mod grpc_examples;
 mod languages;
 mod patterns;
 mod plain;
 mod python;
+mod rust;

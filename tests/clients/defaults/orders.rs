@@ -1,4 +1,4 @@
-//! The application for Rust, written as docs/use/rust.md teaches.
+//! The application for the plain client in Rust, which sends the statements of its branches itself.
 
 use std::io::Write;
 

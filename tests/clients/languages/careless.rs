@@ -1,4 +1,4 @@
-//! Random careless programs in Go and Node.js, with each library. Python runs the same among its own tests.
+//! Random careless programs in Go, Node.js and Rust, with each library. Python runs the same among its own tests.
 
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -39,6 +39,11 @@ async fn node(programs: u32) -> anyhow::Result<()> {
     audit("node", &["node", "test/interpreter.mjs"], programs).await
 }
 
+async fn rust(programs: u32) -> anyhow::Result<()> {
+    let program = crate::clients::rust::program("examples/interpreter").await?;
+    audit("rust", &[&program.to_string_lossy()], programs).await
+}
+
 /// Proves: a program commits all that it means to keep, or nothing, as its caller is told. One without a mistake commits.
 #[tokio::test(flavor = "multi_thread")]
 async fn go_programs_commit_all_or_nothing() -> anyhow::Result<()> {
@@ -58,4 +63,14 @@ async fn soak_many_programs_in_go() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_many_programs_in_node() -> anyhow::Result<()> {
     node(MANY).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rust_programs_commit_all_or_nothing() -> anyhow::Result<()> {
+    rust(FEW).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_many_programs_in_rust() -> anyhow::Result<()> {
+    rust(MANY).await
 }
