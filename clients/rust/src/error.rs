@@ -36,9 +36,10 @@ pub enum Error {
         /// Why its outcome is not known.
         cause: Box<CommitError>,
     },
-    /// The work has ended its transaction in this database by a statement of its own, behind a pooler.
+    /// The work has ended its transaction in this database by a statement of its own.
     #[error(
-        "{0}: the work has sent COMMIT or ROLLBACK, so its later statements there may have committed by themselves"
+        "{0}: the work has sent COMMIT or ROLLBACK, or dropped an inner BEGIN half way, so some of its statements there \
+         may have committed by themselves. Return `Ok` or an error instead"
     )]
     Leaked(String),
     /// A setting cannot be used.

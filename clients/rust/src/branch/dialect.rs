@@ -13,9 +13,10 @@ pub(super) trait Dialect: Send + Sync {
 
     fn rollback(&self, terms: &Terms) -> String;
 
-    /// A statement that fails with the SQLSTATE 34000 if the work has ended the transaction.
-    fn close_guard(&self, _: &Terms) -> Option<String> {
-        None
+    /// Statements, each with the SQLSTATE that it raises if the work has ended the transaction. After another error, the
+    /// next one is tried.
+    fn leak_checks(&self, _: &Terms) -> Vec<(String, &'static str)> {
+        Vec::new()
     }
 
     /// A query that names a mistake of the work, if there is one.
@@ -26,11 +27,6 @@ pub(super) trait Dialect: Send + Sync {
     /// Whether the session must end before the adapter can commit its work.
     fn must_disconnect(&self) -> bool {
         false
-    }
-
-    /// Whether the server keeps the statements after a stray COMMIT or ROLLBACK from committing by themselves.
-    fn is_fenced(&self) -> bool {
-        true
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{Error, Isolation};
 
 /// After this time, the connection is closed instead. A statement of the work may still be running.
 const ROLLBACK_MAX: Duration = Duration::from_secs(1);
-const CHECK_MAX: Duration = Duration::from_secs(5);
+const CHECK_MAX: Duration = Duration::from_secs(2);
 const SWALLOWED: &str =
     "a statement has failed, and the work went on. To go on after an error, use `tx.savepoint`";
 
@@ -118,23 +118,26 @@ impl Branch {
 
     /// Ends the branch of work that has failed. Returns a truer error if that work has ended the transaction itself.
     pub(crate) async fn fail(mut self, cause: Option<&Cause>) -> Option<Error> {
-        // These are the errors of the guard and of the fence. Without the fence, any error can hide a leak.
-        let is_suspect = cause.is_some_and(|it| it.is("22P02", &[]) || it.is_read_only());
-        let check = self.checked.dialect.close_guard(&self.terms);
-        let mut truer = None;
-        if let Some(check) = check.filter(|_| is_suspect || !self.checked.dialect.is_fenced())
-            && let Ok(Err(error)) =
-                tokio::time::timeout(CHECK_MAX, self.session().execute(&check)).await
-            && Cause::of(&error, self.classify).is_some_and(|it| it.is("34000", &[]))
-        {
-            truer = Some(self.explain(error));
-        }
-        match cause.is_some_and(Cause::is_read_only) {
-            // The server may be a former primary, so the pool must not get this connection back.
+        let has_leaked = tokio::time::timeout(CHECK_MAX, self.has_leaked()).await;
+        let truer = (has_leaked == Ok(true)).then(|| Error::Leaked(self.terms.name.to_string()));
+        match has_leaked.is_err() || cause.is_some_and(Cause::is_read_only) {
+            // The server is busy or may be a former primary, so the pool must not get this connection back.
             true => self.session = None,
             false => self.roll_back().await,
         }
         truer
+    }
+
+    async fn has_leaked(&mut self) -> bool {
+        for (check, sign) in self.checked.dialect.leak_checks(&self.terms) {
+            let Err(error) = self.session().execute(&check).await else {
+                return false;
+            };
+            if Cause::of(&error, self.classify).is_some_and(|it| it.is(sign, &[])) {
+                return true;
+            }
+        }
+        false
     }
 
     pub(crate) async fn roll_back(mut self) {
@@ -162,15 +165,8 @@ impl Branch {
         };
         match &*state {
             "25P02" => Error::mistake(name, SWALLOWED),
-            // The guard or a savepoint is gone.
-            "34000" | "25P01" | "3B001" if !self.checked.dialect.is_fenced() => {
-                Error::Leaked(name.to_string())
-            }
-            "34000" | "25P01" | "3B001" => Error::mistake(
-                name,
-                "the work has sent COMMIT or ROLLBACK, or dropped an inner BEGIN half way. Only what it has committed past \
-                 the guard stays. Return `Ok` or an error instead",
-            ),
+            // The guard or a savepoint is gone. The server does not tell what the session has committed since.
+            "34000" | "25P01" | "3B001" => Error::Leaked(name.to_string()),
             _ => Error::Work(error),
         }
     }

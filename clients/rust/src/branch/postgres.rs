@@ -18,6 +18,8 @@ const PLACE: &str =
 const FENCE: &str = "default_transaction_read_only";
 /// Has the session's own value meanwhile. Without one, the session must follow the server's again, which may change.
 const OWN: &str = "triumvir.read_only";
+/// Has the transaction's id. It keeps that after a ROLLBACK only if the work has committed the branch.
+const MARK: &str = "triumvir.branch";
 /// No database sees a deadlock that spans two of them. Only a timeout ends it.
 const LOCK_TIMEOUT: &str =
     "CASE current_setting('lock_timeout') WHEN '0' THEN set_config('lock_timeout', '5s', true) END";
@@ -88,7 +90,8 @@ impl Dialect for Postgres {
         let guard = Statements::postgres(&terms.name, terms.txn, "")
             .first
             .join("; ");
-        format!("BEGIN {level}; {fence}; {guard}; SELECT {LOCK_TIMEOUT}{watch}")
+        let mark = format!("set_config('{MARK}', '{}', false)", terms.txn);
+        format!("BEGIN {level}; {fence}; {guard}; SELECT {mark}, {LOCK_TIMEOUT}{watch}")
     }
 
     fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part) {
@@ -103,11 +106,16 @@ impl Dialect for Postgres {
         format!("ROLLBACK; BEGIN; {}; COMMIT", self.unfence())
     }
 
-    fn close_guard(&self, terms: &Terms) -> Option<String> {
-        Statements::postgres(&terms.name, terms.txn, "")
+    fn leak_checks(&self, terms: &Terms) -> Vec<(String, &'static str)> {
+        let close = Statements::postgres(&terms.name, terms.txn, "")
             .last
-            .into_iter()
-            .next()
+            .remove(0);
+        // A transaction that has failed refuses CLOSE, whether or not it is the branch.
+        let compare = format!(
+            "ROLLBACK AND CHAIN; SELECT 1 / (current_setting('{MARK}') <> '{}')::int",
+            terms.txn
+        );
+        vec![(close, "34000"), (compare, "22012")]
     }
 
     fn mistake_query(&self, terms: &Terms) -> Option<&'static str> {
@@ -117,9 +125,5 @@ impl Dialect for Postgres {
         keeps_snapshot
             .unwrap_or(self.keeps_snapshot)
             .then_some(LATE_LOCK)
-    }
-
-    fn is_fenced(&self) -> bool {
-        self.is_fenced
     }
 }

@@ -148,11 +148,7 @@ impl Attempt {
                 .map(|branch| branch.fail(cause.as_ref())),
         )
         .await;
-        let worst = truer
-            .into_iter()
-            .flatten()
-            .max_by_key(|it| matches!(it, Error::Leaked(_)));
-        Err(worst.unwrap_or(error))
+        Err(truer.into_iter().flatten().next().unwrap_or(error))
     }
 
     pub(super) fn participants(&self) -> Vec<String> {

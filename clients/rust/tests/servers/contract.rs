@@ -107,7 +107,12 @@ pub(crate) async fn a_swallowed_error_or_a_stray_end_commits_nothing<L: Library>
             let _ = shop.add(&tx, 1).await;
             Ok(())
         });
-        assert_mistake(ended.await, "stock: ");
+        match (L::SERVER, stray) {
+            (triumvir::driver::Server::Postgres, "COMMIT" | "ROLLBACK") => {
+                assert!(matches!(ended.await, Err(Error::Leaked(_))))
+            }
+            _ => assert_mistake(ended.await, "stock: "),
+        }
         assert_eq!(shop.counters().await?, [0, 0]);
     }
     Ok(())

@@ -29,7 +29,8 @@ impl<L: Library> Program<'_, L> {
             () = self.cancel.notified() => ("failed", "dropped".to_owned()),
             ended = transaction => match ended {
                 Ok(()) => ("committed", String::new()),
-                Err(error @ (Error::Unknown { .. } | Error::Leaked(_))) => ("unknown", error.to_string()),
+                Err(error @ Error::Unknown { .. }) => ("unknown", error.to_string()),
+                // No program lifts the guard or the fence, so nothing may be committed after `Leaked` either.
                 Err(error) => ("failed", error.to_string()),
             },
         };

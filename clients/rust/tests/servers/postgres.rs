@@ -289,8 +289,30 @@ async fn the_errors_of_the_guard_and_the_fence_name_the_mistake() -> Result<()> 
             PgPool::send(&tx, &shop.stock, stray).await?;
             shop.add(&tx, 1).await
         });
-        assert_mistake(ended.await, "has sent COMMIT or ROLLBACK");
+        assert!(matches!(ended.await, Err(Error::Leaked(_))));
     }
     assert_eq!(shop.counters().await?, [0, 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn work_that_commits_past_the_guard_is_not_called_aborted() -> Result<()> {
+    let shop = Shop::<PgPool>::open().await?;
+    let add = shop.addition(1);
+    let conflict = "do $$ begin raise serialization_failure; end $$";
+    for sql in [
+        format!("{add}; CLOSE ALL; COMMIT"),
+        format!("{add}; CLOSE ALL; COMMIT; {conflict}"),
+        format!("{add}; CLOSE ALL; COMMIT; BEGIN; {conflict}"),
+        format!("ROLLBACK AND CHAIN; {add}; COMMIT"),
+        format!("ROLLBACK; BEGIN READ WRITE; {add}; COMMIT; {conflict}"),
+    ] {
+        let ended = shop
+            .triumvir
+            .transact(async |tx| PgPool::send(&tx, &shop.stock, &sql).await)
+            .await;
+        assert!(matches!(ended, Err(Error::Leaked(_))), "{sql}: {ended:?}");
+    }
+    assert_eq!(shop.counters().await?, [0, 5]);
     Ok(())
 }
