@@ -48,6 +48,8 @@ const ROWS: &[(&str, &[&str])] = &[
     ("clients/java/", &[JAVA]),
     ("clients/rust/", &[RUST]),
     ("clients/answers.json", &[PYTHON, GO, NODE, JAVA, RUST]),
+    ("clients/statements.json", &[PYTHON, GO, NODE, JAVA, RUST]),
+    ("clients/workers.json", &[PYTHON, GO, NODE, JAVA, RUST]),
 
     ("tests/released/634e3262/Shop.java", &[JAVA]),
     ("tests/released/ebf3a2f2/Shop.java", &[JAVA]),
