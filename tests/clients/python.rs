@@ -1,7 +1,7 @@
 //! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
 //! application do.
 
-use triumvir_tests::packages::{pytest, with_mysql, with_postgres};
+use triumvir_tests::packages::{pytest, with_mysql, with_mysql_options, with_postgres};
 
 const CONTRACT: &str = "tests/test_contract.py";
 const COSTS: &str = "tests/test_costs.py";
@@ -65,6 +65,13 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         CACHES,
     ];
     with_mysql(pytest(&files)?).await
+}
+
+/// Proves: timeouts leave few sessions at a server that waits for its semi-synchronous replica.
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_that_are_given_up_do_not_pile_up() -> anyhow::Result<()> {
+    let tests = pytest(&["tests/test_abandoned.py"])?;
+    with_mysql_options(tests, &["--log-bin", "--server-id=1", "--sync-binlog=1"]).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.

@@ -102,8 +102,13 @@ pub async fn as_app(mut tests: Command, server: &Postgres) -> anyhow::Result<()>
 }
 
 /// Runs `tests` with a MariaDB or MySQL server that has the databases of the shop.
-pub async fn with_mysql(mut tests: Command) -> anyhow::Result<()> {
-    let server = Mariadb::start(&[&format!("--max-connections={CONNECTIONS_MAX}")]).await?;
+pub async fn with_mysql(tests: Command) -> anyhow::Result<()> {
+    with_mysql_options(tests, &[&format!("--max-connections={CONNECTIONS_MAX}")]).await
+}
+
+/// Like [`with_mysql`], with these options for the server.
+pub async fn with_mysql_options(mut tests: Command, options: &[&str]) -> anyhow::Result<()> {
+    let server = Mariadb::start(options).await?;
     let users =
         "create user app, shop, narrow; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
     server.sql(users).await?;

@@ -27,6 +27,8 @@ def branch(connection: Any, visit: Visit, kind: str) -> Branch:
 
 
 def known(connection: Any) -> type[Branch] | None:
+    if hasattr(connection, "ensure_closed"):
+        raise TypeError("asyncmy and aiomysql work only below SQLAlchemy: pass an AsyncSession or an AsyncConnection")
     if hasattr(connection, "flush") or hasattr(connection, "exec_driver_sql"):
         from .alchemy import Alchemy
 

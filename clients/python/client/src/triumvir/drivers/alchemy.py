@@ -14,7 +14,7 @@ from sqlalchemy import event
 
 from ..steps import Steps, run
 from ..visit import Visit
-from . import identity, mysql, objects, sql
+from . import abandoned, identity, mysql, objects, sql
 from .branch import COMMITTED, FAILED, Branch, first_value, level_of, override
 from .events import hold_back
 from .postgres import is_idle
@@ -172,6 +172,7 @@ class Alchemy(Branch):
             self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
             self.has_started = True
             run(identity.verify_in_branch(self, driver, self.ask_directly))
+            self.number = run(abandoned.admit(self.visit.participant, driver, self.ask_directly))
             if was_open and connection.exec_driver_sql(sql.HAS_CHANGES).first():
                 self.visit.found_changes()
             if snapshot := self.snapshot:

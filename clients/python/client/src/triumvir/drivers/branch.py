@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from ..attempts import causes, mysql_number, sqlstate
+from ..attempts import causes, is_lost_connection, mysql_number, sqlstate
 from ..errors import NotPrepared
 from ..steps import Steps, clean_up, run, run_async
 from ..visit import Visit
-from . import identity, sql
+from . import abandoned, identity, sql
 from .sql import GUARD_TEXT, LATE_LOCK_TEXT, Sql
 
 if TYPE_CHECKING:
@@ -65,6 +65,8 @@ class Branch:
         self.changes = ExitStack()
         """Undoes what was changed in the driver's objects."""
         self.snapshot: Snapshot | None = None
+        self.number: int | None = None
+        """That of its session in MariaDB or MySQL."""
         visit.branch = self
 
     def begin(self) -> Steps[None]:
@@ -85,6 +87,8 @@ class Branch:
     def identify(self) -> Steps[None]:
         """Refuses a connection that leads to another database. The branch has begun, but has no work yet."""
         yield from identity.verify_in_branch(self, self.connection, self.ask)
+        if self.kind == "mariadb":
+            self.number = yield from abandoned.admit(self.visit.participant, self.connection, self.ask)
 
     def hand_over(self) -> None:
         """The next statements are the application's."""
@@ -181,6 +185,9 @@ class Branch:
 
     def _fail(self, error: BaseException) -> Steps[None]:
         """Rolls back. Raises `NotPrepared` if `error` is the server's word for a mistake of the application."""
+        is_unanswered = not isinstance(error, Exception) or any(map(is_lost_connection, causes(error)))
+        if is_unanswered and (self.is_ending or self.visit.once):
+            abandoned.add(self.visit.participant, self.number)
         yield from self.abandon()
         if isinstance(error, Exception) and not isinstance(error, NotPrepared):
             for cause in causes(error):

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from ..attempts import causes, is_read_only, mysql_number
-from ..drivers import identity, sql
+from ..drivers import abandoned, identity, sql
 from ..drivers.branch import ALREADY_OPEN, mistake_behind
 from ..drivers.inbox import claim
 from ..drivers.mysql import NOTHING_LEFT
@@ -20,7 +20,7 @@ from ..steps import SHIELD_SECONDS, Pause, Steps, Together, result_of
 from ..transaction import State
 from ..visit import Terms
 from .driver import Driver
-from .waiting import Waiting
+from .waiting import MAY_WAIT, Waiting
 from .watch import Watch
 
 if TYPE_CHECKING:
@@ -39,6 +39,8 @@ class Held:
             visit.inside_once = None
         self.driver: Driver | None = None
         self.kind: str | None = None
+        self.number: int | None = None
+        """That of its session in MariaDB or MySQL."""
         self.sql = sql.Sql([], [], [])
         self.watch, self.waiting = Watch(self), Waiting()
         self.blocks: list[Block] = []
@@ -98,6 +100,7 @@ class Held:
         if (yield from identity.verify(visit, driver.connection, self.ask)):
             # The server's `completion_type` could make a plain ROLLBACK begin another transaction.
             yield from result_of(driver.rollback()) if self.kind == "postgres" else self.ask("ROLLBACK AND NO CHAIN")
+        self.number = yield from abandoned.admit(visit.participant, driver.connection, self.ask)
         self.sql = statements
         if self.kind == "postgres":
             yield from result_of(driver.begin())
@@ -112,8 +115,14 @@ class Held:
 
     def ask(self, statement: str) -> Steps[str | None]:
         assert self.driver
-        returned = self.driver.execute(statement)
-        found = yield from result_of(self.waiting.shielded(statement, returned) if self.kind == "mariadb" else returned)
+        may_wait = self.kind == "mariadb" and MAY_WAIT.search(statement)
+        try:
+            returned = self.driver.execute(statement)
+            found = yield from result_of(self.waiting.shielded(returned) if may_wait else returned)
+        except BaseException:
+            if may_wait:
+                abandoned.add(self.visit.participant, self.number)
+            raise
         return None if found is None else found.decode() if isinstance(found, bytes) else str(found)
 
     def driver_connection(self) -> Any:
@@ -189,6 +198,8 @@ class Held:
                 elif self.visit.participant not in self.state.prepared:
                     self.is_spent = True
                     yield from self.give_back()
+                else:
+                    abandoned.add(self.visit.participant, self.number)
             finally:
                 if has_turn:
                     self.turn.release()

@@ -6,7 +6,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ..drivers import sql
+from ..drivers import abandoned, sql
 from ..drivers.branch import ALREADY_OPEN
 from ..drivers.postgres import is_idle
 from ..drivers.standby import Standby
@@ -35,6 +35,7 @@ class LocalHeld(Held):
             raise TypeError(f"{self.visit.participant}: a local step needs PostgreSQL, MariaDB or MySQL: {self.kind}")
         if self.kind == "postgres":
             yield from result_of(driver.begin())
+        self.number = yield from abandoned.admit(self.visit.participant, driver.connection, self.ask)
 
     def start(self) -> Steps[None]:
         yield from self.take()

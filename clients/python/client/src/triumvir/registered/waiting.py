@@ -27,9 +27,9 @@ class Waiting:
         self.left: asyncio.Future[Any] | None = None
         """The statement whose caller was cancelled."""
 
-    def shielded(self, statement: str, returned: Any) -> Any:
+    def shielded(self, returned: Any) -> Any:
         """Takes what `Driver.execute` has returned."""
-        return self._shield(returned) if inspect.isawaitable(returned) and MAY_WAIT.search(statement) else returned
+        return self._shield(returned) if inspect.isawaitable(returned) else returned
 
     async def _shield(self, returned: Any) -> Any:
         running = spawn(returned)
