@@ -12,6 +12,7 @@ const LOCAL_STEPS: &str = "tests/test_local_steps.py";
 const OUTBOX: &str = "tests/test_outbox.py";
 const CACHES: &str = "tests/test_django_caches.py";
 const CELERY_WORKER: &str = "tests/test_celery_worker.py";
+const FORMER_PRIMARY: &str = "tests/test_former_primary.py";
 const SAGAS: [&str; 3] = [
     "tests/test_sagas.py",
     "tests/test_saga_faults.py",
@@ -63,6 +64,7 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         LOCAL_STEPS,
         OUTBOX,
         CACHES,
+        FORMER_PRIMARY,
     ];
     with_mysql(pytest(&files)?).await
 }

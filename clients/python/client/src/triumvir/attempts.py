@@ -132,7 +132,7 @@ def mysql_number(error: BaseException) -> int | None:
     return number if isinstance(number, int) else None
 
 
-def is_read_only(error: BaseException) -> bool:
+def is_read_only(error: BaseException | None) -> bool:
     """Whether it comes from a read-only server. That may be the former primary, which no new connection would reach."""
     return any((mysql_number(cause) or sqlstate(cause)) in READ_ONLY for cause in causes(error))
 

@@ -7,6 +7,7 @@ from contextlib import ExitStack, closing
 from types import TracebackType
 from typing import TYPE_CHECKING, Union
 
+from .attempts import is_from_driver
 from .context import inside
 from .errors import NotPrepared
 from .ids import checked_id, checked_name
@@ -121,6 +122,8 @@ class Visit(Terms):
     is_adopted = False
     """Whether that block has begun earlier and may go on, so that only it may roll back."""
     branch: Branch | None = None
+    refusal: BaseException | None = None
+    """The error of a read-only server that has ended the block."""
 
     def check_place(self) -> None:
         self.transaction._check_new(self.participant)
@@ -163,3 +166,6 @@ class Visit(Terms):
         if self.savepoint and isinstance(error, Exception):
             self.state.visited.discard(self.participant)
         self.end(error, is_whole=is_whole)
+        if self.refusal and error is not self.refusal and isinstance(error, Exception) and is_from_driver(error):
+            # What has lent the connection has tried to roll it back after it was closed.
+            raise self.refusal

@@ -18,6 +18,7 @@ from ..context import around
 from ..errors import NotPrepared
 from ..registered.independent import has_left, is_independent
 from ..visit import Visit
+from . import demoted
 from .engines import is_ours, redirect, usual, wrapping
 from .errors import make_database_error
 from .scope import RolledBack, Scope, block
@@ -172,7 +173,11 @@ class Adopted(Scope):
 
 @contextmanager
 def hosting(host: Any, visit: Visit) -> Iterator[Any]:
-    yield host.connection
+    try:
+        yield host.connection
+    except Exception as error:
+        demoted.note(host, error)
+        raise
     # After the PREPARE, this only tells Django. With the fake, it commits.
     usual(host, "commit")()
     # Django then calls the host's functions for `on_commit`. All others may use the connection, too.

@@ -5,19 +5,18 @@ from __future__ import annotations
 import functools
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from django.db.transaction import TransactionManagementError
 
-from ..attempts import is_read_only
 from ..drivers import mysql
 from ..drivers.branch import CLOSED
 from ..drivers.snapshot import Snapshot, hidden
 from ..drivers.statements import classify
 from ..steps import run
 from ..visit import Visit
-from . import hooks
+from . import demoted, hooks
 from .engines import end_session, enter, keep_session, present, redirect
 from .spans import until_decision
 from .testcase import in_own_block
@@ -69,7 +68,8 @@ def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> I
         raise TransactionManagementError("triumvir.django.atomic needs autocommit, which is off for this connection")
     with ExitStack() as stack:
         if not visit.is_fake:
-            stack.enter_context(leaving_former_primary(connection))
+            stack.callback(demoted.leave, connection)
+            stack.push(lambda _, error, __: demoted.note(connection, error))
             stack.enter_context(until_decision(connection, visit.state))
         changes = stack.enter_context(ExitStack())
         enter(stack, connection, atomic)
@@ -79,20 +79,6 @@ def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> I
         if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
             # A connection that is closed inside the block would look like a rollback.
             redirect(changes, connection, commit=lambda: end_session(connection), set_autocommit=lambda _: None)
-
-
-@contextmanager
-def leaving_former_primary(connection: Any) -> Iterator[None]:
-    """Django would keep a connection to a read-only server, because that passes its health check."""
-    try:
-        yield
-    except Exception as error:
-        if is_read_only(error):
-            # Django's own `close` alone would give the session back to a pool.
-            for one in (connection.connection, connection):
-                with suppress(Exception):
-                    one.close()
-        raise
 
 
 def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:

@@ -10,6 +10,7 @@ from typing import Any
 from weakref import WeakSet
 
 from ..drivers.subclasses import checking
+from . import demoted
 
 
 class Extension:
@@ -60,6 +61,12 @@ class BackendMixin:
         create = functools.partial(super().create_cursor, name)  # type: ignore[misc]
         return Cursor(self, create) if self.vendor == "mysql" else create()
 
+    def set_autocommit(self, autocommit: bool, *args: Any, **kwargs: Any) -> None:
+        self._triumvir_method("set_autocommit")(autocommit, *args, **kwargs)
+        if autocommit:
+            # That is the last act of Django's own outermost block.
+            demoted.leave(self)
+
     savepoint = overridable("savepoint")
     savepoint_commit = overridable("savepoint_commit")
     savepoint_rollback = overridable("savepoint_rollback")
@@ -69,7 +76,6 @@ class BackendMixin:
     on_commit = overridable("on_commit")
     commit = overridable("commit")
     rollback = overridable("rollback")
-    set_autocommit = overridable("set_autocommit")
     connect = overridable("connect")
     close = overridable("close")
 

@@ -19,7 +19,7 @@ from ..errors import NotPrepared
 from ..receiving import Once
 from ..steps import Steps, Together, run
 from ..visit import Lock, Visit
-from . import hooks
+from . import demoted, hooks
 from .autocommit import NOT_INDEPENDENT, check_not_independent
 from .database import NOT_COVERED, opened, visiting
 from .engines import present, redirect, usual
@@ -303,6 +303,7 @@ class Scope:
         try:
             return execute(*args)
         except Exception as error:
+            demoted.note(connection, error)
             if not is_broken:
                 self._failure = error
             raise

@@ -6,12 +6,14 @@ classes for asyncio run the same code, through `run_sync`.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
 from sqlalchemy import event
 
+from ..attempts import is_read_only
 from ..steps import Steps, run
 from ..visit import Visit
 from . import abandoned, identity, mysql, objects, sql
@@ -256,4 +258,7 @@ class Alchemy(Branch):
             execute("ROLLBACK")
         elif self.mistake == COMMITTED or not self.visit.is_fake:
             pooled.rollback()
+        # A flush that fails gives the connection back before the block sees its error.
+        if is_read_only(self.visit.refusal or sys.exc_info()[1]) and not self.visit.is_fake:
+            self.connection.invalidate()
         self.pooled = None

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from ..attempts import causes, is_lost_connection, mysql_number, sqlstate
+from ..attempts import causes, is_lost_connection, is_read_only, mysql_number, sqlstate
 from ..errors import NotPrepared
 from ..steps import Steps, clean_up, run, run_async
 from ..visit import Visit
@@ -114,7 +114,12 @@ class Branch:
 
     def discard(self) -> Steps[None]:
         """Closes a connection that cannot be restored. The server then rolls back."""
-        yield self.connection.close()
+        # The `close` of a proxy from SQLAlchemy's pool would only give the connection back.
+        yield getattr(self.connection, "invalidate", self.connection.close)()
+
+    def leave_server(self) -> Steps[None]:
+        """After the rollback, ends a session that may be with a former primary. Any pool would keep it."""
+        yield from ()
 
     @contextmanager
     def block(self) -> Iterator[None]:
@@ -188,12 +193,19 @@ class Branch:
         is_unanswered = not isinstance(error, Exception) or any(map(is_lost_connection, causes(error)))
         if is_unanswered and (self.is_ending or self.visit.once):
             abandoned.add(self.visit.participant, self.number)
+        was_open = self.is_open
+        if is_read_only(error) and not (self.visit.is_fake or self.visit.is_managed):
+            self.visit.refusal = error
         yield from self.abandon()
         if isinstance(error, Exception) and not isinstance(error, NotPrepared):
             for cause in causes(error):
                 if mistake := (yield from self.explain(cause)):
+                    self.visit.refusal = None
                     self.failed_by(mistake)
                     raise NotPrepared(f"{' or '.join(self.visit.all_open())}: {mistake}") from error
+        if was_open and self.visit.refusal:
+            with suppress(Exception):
+                yield from self.leave_server()
 
     def explain(self, error: BaseException) -> Steps[str | None]:
         yield from ()

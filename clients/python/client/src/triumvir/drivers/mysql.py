@@ -14,9 +14,10 @@ from .branch import CLOSED, FAILED, LATE_ISOLATION, ROLLED_BACK, Branch, overrid
 
 # The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
 NOTHING_LEFT = (1397, 1402, 1613, 1614)
+ISOLATION = "/*M! @@session.tx_isolation */ /*!80000 @@session.transaction_isolation */"
 # What a new session takes over.
-SETTINGS = "SELECT database(), @@time_zone, @@sql_mode, @@tx_isolation, @triumvir_timeout"
-RESTORE = "SET time_zone = %s, sql_mode = %s, SESSION tx_isolation = %s, innodb_lock_wait_timeout = %s"
+SETTINGS = f"SELECT database(), @@time_zone, @@sql_mode, {ISOLATION}, @triumvir_timeout"
+RESTORE = f"SET time_zone = %s, sql_mode = %s, {ISOLATION} = %s, innodb_lock_wait_timeout = %s"
 
 
 class Mysql(Branch):
@@ -62,20 +63,27 @@ class Mysql(Branch):
         if settings:
             # The work is prepared. If this fails, the next user of the connection sees that it is closed.
             with suppress(Exception):
-                self.reconnect(*(settings.values() if isinstance(settings, dict) else settings))
+                self.reconnect(settings)
 
     def roll_back(self) -> Steps[None]:
         yield from ()
         roll_back(self.sql, self.execute, self.has_started)
+
+    def leave_server(self) -> Steps[None]:
+        if hasattr(self.connection, "invalidate"):
+            yield from self.discard()
+        else:
+            self.reconnect(self.execute(SETTINGS))
 
     def execute(self, statement: str, params: tuple[str, ...] | None = None) -> Any:
         with closing(self.connection.cursor()) as cursor:
             cursor.execute(statement, params)
             return cursor.fetchone() if cursor.description else None
 
-    def reconnect(self, database: str, *settings: str) -> None:
+    def reconnect(self, row: Any) -> None:
         """MariaDB lets others commit the branch only after its session has ended. The application gets a new one."""
         connection = self.connection
+        database, *settings = row.values() if isinstance(row, dict) else row
         autocommit = connection.get_autocommit()
         if hasattr(connection, "connect"):
             connection.close()
@@ -92,7 +100,7 @@ class Mysql(Branch):
         try:
             connection.autocommit(autocommit)
             connection.select_db(database)
-            self.execute(RESTORE, settings)
+            self.execute(RESTORE, tuple(settings))
         except BaseException:
             connection.close()
             raise

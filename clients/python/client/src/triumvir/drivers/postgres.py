@@ -33,6 +33,8 @@ OWN = "triumvir.own_read_only"
 NOTE_OWN = f"set_config('{OWN}', nullif(current_setting('{READ_ONLY}'), set_config('{READ_ONLY}', NULL, false)), false)"
 FENCE = f"SELECT {NOTE_OWN}, set_config('{READ_ONLY}', 'on', false)"
 UNFENCE = f"SELECT set_config('{READ_ONLY}', nullif(current_setting('{OWN}', true), ''), false)"
+# One row unless it is only the driver, or one transaction, that is read-only.
+IS_DEMOTED = f"SELECT 1 WHERE pg_is_in_recovery() OR current_setting('{READ_ONLY}')::bool"
 
 
 def is_idle(driver: Any) -> bool | None:
@@ -98,6 +100,16 @@ class Postgres(Branch):
         if self.mistake and sqlstate(error) == "25006":
             return self.mistake
         return (yield from super().explain(error))
+
+    def leave_server(self) -> Steps[None]:
+        # The error may be that of an inner block.
+        if (yield from self.has_row(IS_DEMOTED)):
+            if hasattr(self.connection, "pgconn"):
+                # With `close_returns`, a pool of psycopg would keep the session.
+                self.connection.pgconn.finish()
+            yield from self.discard()
+        elif not is_idle(self.connection):
+            yield self.connection.rollback()
 
     def failed_by(self, mistake: str) -> None:
         if mistake == ROLLED_BACK and not (self.is_fenced or self.visit.is_fake):
