@@ -3,12 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { drizzle } from "drizzle-orm/postgres-js";
+import { Kysely, PostgresDialect } from "kysely";
 import mysql from "mysql2";
 import pg from "pg";
+import postgres3 from "postgres3";
 import { guarded } from "triumvir";
 import { ending, saying, until, working } from "./helpers.mjs";
 import { guarded as guardedLibrary, LIBRARIES, openAll } from "./libraries.mjs";
 import { assertRows, behindGateway, client, DATABASES, ignore, insert, isMysql, mistake, newPool, nextNumber, triumvir } from "./shop.mjs";
+import { settings } from "./server.mjs";
 import { plain } from "./stacks.mjs";
 
 function onePool(test, name = "orders") {
@@ -56,9 +60,57 @@ test("a connection to a read-only server does not stay in the pool", async (test
   assert.notEqual(await plain.value(pool.query(session)), before);
 });
 
-for (const [name, library] of Object.entries(LIBRARIES)) {
+/** A driver without `close`. It calls `onTheWay` after it has taken its connection. */
+function driverOn(pool, onTheWay) {
+  async function withSession(work, gate) {
+    const one = await pool.connect();
+    await onTheWay?.();
+    const handle = { query: (text, values) => gate.run(text, (other) => one.query(other ?? text, values)) };
+    const query = async (all) => [await one.query({ text: all.join("; "), rowMode: "array" })].flat().at(-1).rows[0]?.[0];
+    await work({ handle, query }).finally(() => one.release());
+  }
+  return { withSession, query: (text) => pool.query(text), end: () => pool.end() };
+}
+
+const newPostgres3 = (name) => postgres3({ ...settings(name), max: 2, backoff: 0, onnotice: ignore });
+const HIDING = !isMysql && {
+  "postgres.js 3": { ...LIBRARIES["postgres.js"], open: newPostgres3 },
+  "Drizzle on postgres.js 3": {
+    ...LIBRARIES["Drizzle on postgres.js"],
+    open: (name) => drizzle({ client: guarded(newPostgres3(name)) }),
+  },
+  "Kysely on an unguarded pool": {
+    ...LIBRARIES.Kysely,
+    open: (name) => new Kysely({ dialect: new PostgresDialect({ pool: newPool(name) }) }),
+  },
+  "Prisma that has connected early": {
+    ...LIBRARIES.Prisma,
+    async open(name) {
+      const db = LIBRARIES.Prisma.open(name);
+      await db.$connect();
+      return db;
+    },
+  },
+  "a driver on a guarded pool": { ...LIBRARIES.pg, open: (name) => driverOn(guarded(newPool(name))) },
+};
+
+if (!isMysql) {
+  test("a driver's read-only session costs no connection of another pool", async (test) => {
+    const other = onePool(test, "stock");
+    const session = () => plain.value(other.query("select pg_backend_pid()"));
+    const [before, orders] = [await session(), driverOn(newPool("orders"), session)];
+    test.after(orders.end);
+    await orders.query("set default_transaction_read_only = on");
+    const failed = client({ databases: { orders } }).transact((t) => t.at("orders", (db) => db.query(insert(0))));
+    await assert.rejects(failed, { code: "25006" });
+    assert.equal(await session(), before);
+  });
+}
+
+for (const [name, library] of Object.entries({ ...LIBRARIES, ...HIDING })) {
   test(`${name} replaces a session that has become read-only`, async (test) => {
-    const orders = guardedLibrary(await library.open("orders", "app"));
+    const opened = await library.open("orders", "app");
+    const orders = opened.withSession ? opened : guardedLibrary(opened);
     test.after(() => library.close(orders));
     const own = client({ databases: { orders } });
     const readOnly = `set session ${isMysql ? "" : "characteristics as "}transaction read only`;
@@ -72,6 +124,10 @@ for (const [name, library] of Object.entries(LIBRARIES)) {
       await assert.rejects(until(transact), saying(/read.only/i));
       await transact();
     }
+    // Those who wait for a connection must not get one that is closing.
+    await demote();
+    const failures = (await Promise.allSettled(Array.from({ length: 12 }, transact))).flatMap((one) => one.reason ?? []);
+    assert.deepEqual(failures.map(saying(/read.only/i)), [true]);
     const limits = { timeout: 300_000, pauseMax: 100 };
     const saga = own.saga(`demoted-${nextNumber()}`).local("write", "orders", (_, db) => write(db), limits);
     const stop = working(test, saga);

@@ -25,6 +25,8 @@ export abstract class Branch {
   session!: Session;
   /** The connection below the session's library, if that has it from a guarded pool. */
   protected taken?: object;
+  /** The same for a driver of the application, which may have used another pool on the way. */
+  protected perhapsTaken?: object;
   protected mayBeFormerPrimary = false;
   /** The isolation level that the branch is known to have, at least. */
   isolation = "read committed";
@@ -102,8 +104,8 @@ export abstract class Branch {
       const own = opening();
       const begun = (session: Session) => {
         stopOpening();
-        // A driver of the application, which is its own origin, may have used another pool on the way.
-        if (this.source.driver !== this.source.origin) this.taken = own?.connection;
+        if (this.source.driver === this.source.origin) this.perhapsTaken = own?.connection;
+        else this.taken = own?.connection;
         return work(session);
       };
       try {

@@ -4,12 +4,13 @@
 // application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
 // for the block's own transaction.
 
-import type { Native } from "../drivers/driver";
+import { EVICT, type Native } from "../drivers/driver";
 import type { NativeSession } from "../drivers/native";
 import { postgresJs } from "../drivers/postgres-js";
 import { watchWarnings } from "../drivers/warnings";
 import { TriumvirError } from "../errors";
 import type { Key } from "../receiving";
+import { briefly, ignore } from "../waiting";
 import { Branch } from "./branch";
 import { compareIdentity, dueIdentity, failIdentity } from "./identity";
 import { PostgresInbox } from "./inbox";
@@ -150,12 +151,20 @@ export class Postgres extends Branch {
   }
 
   protected async discard(): Promise<void> {
-    const taken: Native = this.mayBeFormerPrimary ? this.taken : undefined;
-    if (taken && !postgresJs.recognises(taken)) await taken.end();
-    // postgres.js cannot close one connection. The end of a session would end the process in its version 3, which has no
-    // `batch`, and on a connection of pg that has no listener for errors.
-    else if (taken?.batch) await this.session.query(["ROLLBACK AND CHAIN", "SELECT pg_terminate_backend(pg_backend_pid())"]);
-    else if (!this.session.isInTransaction) await this.session.query(["ROLLBACK"]);
+    if (this.mayBeFormerPrimary && !this.gate.lost) await this.evict().catch(ignore);
+    if (!this.session.isInTransaction) await this.session.query(["ROLLBACK"]);
+  }
+
+  /** Makes the pool drop the connection. If the server ends a session of pg that has no listener, the process ends too. */
+  private async evict(): Promise<void> {
+    const [session, taken, perhaps]: Native[] = [this.session, this.taken, this.perhapsTaken];
+    const run = (sql: string) => session.query(session.isInTransaction ? ["ROLLBACK AND CHAIN", sql] : [sql]);
+    if (postgresJs.recognises(taken)) {
+      // Version 3 survives the end of a session only if no statement is running, and none follows.
+      await run(`SET LOCAL ${IDLE} = 1`).then(() => this.ended, () => briefly(this.ended));
+    } else if (taken) await taken.end();
+    else if (!perhaps) await session[EVICT]?.();
+    else if (Number(await run("SELECT pg_backend_pid()::text")) === perhaps.processID) await perhaps.end();
   }
 
   protected explain(_error: unknown, code?: string): string | undefined {

@@ -43,6 +43,9 @@ export interface Session<Handle = unknown> {
   beforePrepare?(): Promise<unknown>;
 }
 
+/** A method of a session of PostgreSQL whose library hides the connection. It makes the pool drop that. */
+export const EVICT = Symbol.for("triumvir.evict");
+
 /** What else a driver knows about a statement. */
 export interface StatementDetails {
   /** If the library believes that it has several connections: an object for the one in use. */

@@ -1,7 +1,7 @@
 // Kysely. The handle is another Kysely, whose dialect sends all statements through the gate to one connection.
 
 import { refuseStray } from "../context";
-import { type Gate, inTurn, type Library, type Native } from "./driver";
+import { EVICT, type Gate, inTurn, type Library, type Native } from "./driver";
 import { IS_HANDLE } from "./native";
 
 const IS_GUARD = Symbol.for("triumvir.guard");
@@ -37,16 +37,28 @@ export const kysely: Library = {
     return {
       kind: isPostgres ? "postgres" : "mariadb",
       withSession: (work, gate) =>
-        executor.provideConnection((connection: Native) => {
+        db.connection().execute(async (single: Native) => {
+          const connection = await single.getExecutor().provideConnection(async (one: Native) => one);
+          const own = { [EVICT]: () => evict(single, connection) };
           const rowsOf = async (sql: string) => (await connection.executeQuery(raw(sql))).rows;
           const handle = handleOf(db, executor, connection, gate);
-          return work({ handle, query: inTurn(rowsOf, isPostgres), connection, showsStatements: true });
+          return work({ ...own, handle, query: inTurn(rowsOf, isPostgres), connection, showsStatements: true });
         }),
     };
   },
 
   guard: (db) => db.withPlugin(GUARD),
 };
+
+/** Kysely drops a connection only if its rollback fails. This always rejects. */
+function evict(single: Native, connection: Native): Promise<unknown> {
+  const { executeQuery } = connection;
+  const fail = () => {
+    connection.executeQuery = fail;
+    return Promise.reject(new Error("the server is read-only"));
+  };
+  return single.transaction().execute(fail).finally(() => (connection.executeQuery = executeQuery));
+}
 
 function handleOf(db: Native, executor: Native, connection: Native, gate: Gate): unknown {
   const acquireConnection = async () => {

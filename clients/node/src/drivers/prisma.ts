@@ -3,7 +3,7 @@
 import { STRAY } from "../branches/mistakes";
 import { around, noteOpened, outside, refuseStray } from "../context";
 import { shared } from "../shared";
-import { type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
+import { EVICT, type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
 import { Level } from "./levels";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.
@@ -12,6 +12,8 @@ const NESTED_WRITE = /^(create|connect|disconnect|update|upsert|delete|set$)/;
 const READS = /^(find(Unique|First)(OrThrow)?|findMany|count|aggregate|groupBy)$/;
 const WRITES = /^((create|update|delete)(Many(AndReturn)?)?|upsert)$/;
 const RAW = ["$executeRaw", "$executeRawUnsafe", "$queryRaw", "$queryRawUnsafe", "$queryRawTyped"];
+// Prisma listens for the loss of a transaction's connection, and its ROLLBACK waits for that.
+const END_SESSION = ["ROLLBACK AND CHAIN", "SET LOCAL ROLE NONE", "SELECT pg_terminate_backend(pg_backend_pid())"];
 const UNSUPPORTED = "this version of Prisma is not supported: the package needs";
 const GUARD_LAST = "call `guarded` on the result of your last `$extends`, and register what it returns";
 
@@ -37,7 +39,9 @@ export const prisma: Library = {
           plain = tx.$parent;
           const rowsOf = (sql: string) => plain[isSelect(sql) ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql);
           const handle = handleOf(tx, new Level(gate));
-          return work({ handle, query: inTurn(rowsOf, false), isInTransaction: true, showsStatements: true });
+          const query = inTurn(rowsOf, false);
+          const own = { [EVICT]: () => query(END_SESSION) };
+          return work({ ...own, handle, query, isInTransaction: true, showsStatements: true });
         }, UNLIMITED);
       },
     };
