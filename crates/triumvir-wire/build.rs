@@ -26,6 +26,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     tonic_prost_build::configure()
         .bytes(".")
+        .type_attribute("MarkersResponse", "#[derive(serde::Deserialize)]")
+        .type_attribute("MarkerStatements", "#[derive(serde::Deserialize)]")
         .btree_map(".triumvir.v1.Revocations")
         .extern_path(".triumvir.v1.CommitFrame", "crate::bounded::CommitFrame")
         .extern_path(

@@ -7,7 +7,8 @@ pub const CLAIMS: &str = "outbox_claims";
 /// The value of a claim that was in the journal of another cluster. The rows in the outbox are then that cluster's, too.
 pub const COPIED: &str = "copied";
 
-/// The last six hexadecimal digits of a batch's id, which are otherwise random.
+/// The last six hexadecimal digits of a batch's id, which are otherwise random. This is how the journals of brokers store
+/// that a transaction is a batch, and a released relay has no other way to say so.
 const MASK: u128 = 0xff_ffff;
 const MARK: u128 = 0x0b_a7c4;
 

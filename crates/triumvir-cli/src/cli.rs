@@ -49,6 +49,9 @@ pub(crate) enum Command {
     /// Start a cluster for development on this machine, with your own databases
     #[command(after_help = dev::HELP)]
     Dev(dev::Args),
+    /// Run one replica in memory for the tests of an application, with a clock that they can move
+    #[command(after_help = dev::test_server::HELP)]
+    TestServer(dev::Participants),
     /// Run a replica, one of the processes that coordinate transactions
     #[command(after_help = command::server::HELP)]
     Server(Settings<command::server::Server>),

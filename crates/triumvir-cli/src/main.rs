@@ -149,6 +149,7 @@ async fn run(cli: Cli, output: &Output) -> anyhow::Result<ExitCode> {
         Command::Cert(cert) => command::cert::run(&cert, output),
         Command::Conformance(args) => triumvir_conformance::run(&args, output).await,
         Command::Demo(args) => demo::run(&args, output).await,
+        Command::TestServer(args) => dev::test_server::run(&args, output).await,
         Command::Dev(args) => dev::run(&args, output).await,
         Command::SupportBundle(args) => command::support_bundle::run(&args, globals, output).await,
         Command::Health(args) => command::health::run(&args, output).await,

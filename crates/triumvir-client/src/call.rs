@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Response, Status};
 use triumvir_transport::Link;
 use triumvir_wire::status::{CODE_METADATA, LEADER_METADATA};
-use triumvir_wire::{Applied, Code, Failure};
+use triumvir_wire::{ApiError, Applied, Code, Failure, Reason};
 
 use crate::replicas::{Replica, Replicas};
 use crate::silence::unless_replaced;
@@ -21,11 +21,15 @@ const ANSWER_TRANSPORT_MAX: Duration = Duration::from_millis(250);
 /// call had an effect.
 const MIN_TIME: Duration = Duration::from_millis(100);
 
+const TOO_LATE: &str = "the deadline had passed before the call";
+
 /// The error of a call of which every attempt has failed.
 #[derive(Debug)]
 pub(crate) struct CallError {
     /// The last failure. If any replica has answered, failures to connect are ignored.
     pub(crate) last: Failure,
+    /// The reason of that failure.
+    pub(crate) reason: Reason,
     /// Whether one of the attempts may have had an effect.
     pub(crate) maybe_applied: bool,
     /// Whether that is so for an attempt before the last one.
@@ -76,22 +80,17 @@ where
     replicas.probe(deadline).await;
     let mut pauses = pauses(Duration::from_millis(10), Duration::from_millis(200));
     let min_time = min_time(deadline);
-    let mut repeated = false;
     let (mut maybe_applied, mut maybe_earlier) = (false, false);
     // Addresses at which another service answers. If that is so at all addresses, the call fails.
     let mut others = BTreeSet::new();
-    let mut last = Failure::new(Code::BadDeadline, "the deadline had passed before the call");
+    let mut last: Option<ApiError> = None;
     // If a replica names the leader, the client calls the leader without a pause. If this call
     // fails, too, there is a pause, so that outdated answers cannot cause a busy loop.
     let mut may_skip_pause = true;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() || repeated && !maybe_applied && left < min_time {
-            return Err(CallError {
-                last,
-                maybe_applied,
-                maybe_earlier,
-            });
+        if left.is_zero() || last.is_some() && !maybe_applied && left < min_time {
+            break;
         }
         let replica = replicas.current();
         let attempt = unless_replaced(replicas, &replica, send(&replica, server_time(left)));
@@ -108,14 +107,14 @@ where
                     others.insert(replica.address.clone());
                 }
                 if others.len() == replicas.count() {
-                    Failure::from_status(&status)
+                    ApiError::from_status(&status)
                 } else {
                     failure_from(&replica, &status)
                 }
             }
             Err(_) => {
                 let what = format!("{} did not answer in time", replica.address);
-                Failure::new(on_timeout, what)
+                ApiError::new(on_timeout, what)
             }
         };
         tracing::debug!(address = replica.address, %failure, "an attempt failed");
@@ -126,18 +125,15 @@ where
         let lasts = matches!(failure.code, Code::ParticipantAway | Code::CannotHold);
         let again = failure.is_retryable() && !lasts;
         // The answer of a replica is more useful than the failure to connect to another replica.
-        let is_less_useful = failure.code == Code::Unreachable && last.code != Code::Unreachable;
-        if !(is_less_useful && repeated) {
-            last = failure;
+        let has_answer = last
+            .as_ref()
+            .is_some_and(|last| last.code != Code::Unreachable);
+        if failure.code != Code::Unreachable || !has_answer {
+            last = Some(failure);
         }
         if !again {
-            return Err(CallError {
-                last,
-                maybe_applied,
-                maybe_earlier,
-            });
+            break;
         }
-        repeated = true;
         if leader_is_known && may_skip_pause {
             may_skip_pause = false;
             continue;
@@ -146,6 +142,13 @@ where
         sleep_until(deadline.min(Instant::now() + pause)).await;
         may_skip_pause = true;
     }
+    let last = last.unwrap_or_else(|| ApiError::new(Code::BadDeadline, TOO_LATE));
+    Err(CallError {
+        last: last.failure,
+        reason: last.reason,
+        maybe_applied,
+        maybe_earlier,
+    })
 }
 
 /// Whether the status comes from another service, or from a proxy that has lost its route: the method
@@ -156,17 +159,18 @@ fn is_from_another_service(status: &Status) -> bool {
 }
 
 /// The failure in a status from `replica`.
-pub(crate) fn failure_from(replica: &Replica, status: &Status) -> Failure {
+pub(crate) fn failure_from(replica: &Replica, status: &Status) -> ApiError {
     if is_from_another_service(status) {
         let detail = format!("what answers at {} is no replica", replica.given);
-        let failure = Failure::new(Code::Unreachable, detail);
+        let failure = ApiError::new(Code::Unreachable, detail);
         // Without the headers of gRPC, this is the page of a gateway, which may have passed the request on.
         return match status.metadata().contains_key("content-type") {
             true => failure,
             false => failure.with_applied(Applied::Unknown),
         };
     }
-    let mut failure = Failure::from_status(status);
+    let mut error = ApiError::from_status(status);
+    let failure = &mut error.failure;
     if failure.code == Code::NoLeader {
         failure.detail = match failure.detail.as_str() {
             detail if detail == failure.code.title() => {
@@ -175,7 +179,7 @@ pub(crate) fn failure_from(replica: &Replica, status: &Status) -> Failure {
             detail => format!("{}: {detail}", replica.given),
         };
     }
-    failure
+    error
 }
 
 /// Chooses the replica for the next attempt. Returns true if the failure names another replica as

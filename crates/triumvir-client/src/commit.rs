@@ -203,6 +203,7 @@ fn commit_error(error: CallError, attempt: Attempt) -> CommitError {
         last,
         maybe_applied,
         maybe_earlier,
+        ..
     } = error;
     if attempt.drawn && last.code == Code::IdExpired && !maybe_earlier {
         return CommitError::Refused(last.with_applied(Applied::NotApplied));

@@ -98,4 +98,4 @@ pub use triumvir_wire::v1::{
     ListResponse, ListSagasResponse, RemoveParticipantResponse, SagaDescription, SagaSchedule,
     SagaState, State, StatusResponse, TransactionDescription,
 };
-pub use triumvir_wire::{Applied, Code, Failure};
+pub use triumvir_wire::{ApiError, Applied, Code, Failure, Reason};

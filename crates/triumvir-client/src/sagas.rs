@@ -18,7 +18,7 @@ use triumvir_transport::Link;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::sagas_client::SagasClient;
 use triumvir_wire::v1::{self, SagaDescription};
-use triumvir_wire::{Applied, Code, Failure, ids, limits};
+use triumvir_wire::{ApiError, Applied, Code, Failure, ids, limits};
 
 pub use self::operators::{ListSagasRequest, SagaSkip};
 pub use self::plan::{SagaPlan, SagaStep};
@@ -277,15 +277,29 @@ impl<'a> Sagas<'a> {
         T: Send + 'a,
         F: Future<Output = Result<Response<T>, Status>> + Send + 'a,
     {
+        Ok(self.change_with_reason(message, send).await?)
+    }
+
+    async fn change_with_reason<M, T, F>(
+        self,
+        message: M,
+        send: fn(Stub, Request<M>) -> F,
+    ) -> Result<T, ApiError>
+    where
+        M: Clone + Send + Sync + 'a,
+        T: Send + 'a,
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'a,
+    {
         let answer = self
             .call(message, Duration::ZERO, Code::SagaUnanswered, send)
             .await;
-        answer.map_err(
-            |error| match error.maybe_applied && error.last.is_retryable() {
-                true => error.last.with_applied(Applied::Unknown),
-                false => error.last,
-            },
-        )
+        answer.map_err(|error| {
+            let last = ApiError::from(error.last).because(error.reason);
+            match error.maybe_applied && last.is_retryable() {
+                true => last.with_applied(Applied::Unknown),
+                false => last,
+            }
+        })
     }
 
     /// A call for which the cluster may `wait` beyond the client's timeout.

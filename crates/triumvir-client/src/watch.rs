@@ -162,7 +162,9 @@ fn fresh_pauses() -> ExponentialBackoff {
 }
 
 fn failure(replica: &Replica, status: &tonic::Status) -> Failure {
-    failure_from(replica, status).with_applied(Applied::NotApplied)
+    failure_from(replica, status)
+        .failure
+        .with_applied(Applied::NotApplied)
 }
 
 fn read(event: v1::WatchEvent) -> Result<WatchEvent, WireError> {

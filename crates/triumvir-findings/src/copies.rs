@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use triumvir_wire::Code;
 use triumvir_wire::copies::CopiesView;
-use triumvir_wire::v1::{CopyFault, CopyTrouble, Finding, ParticipantCopies, ParticipantStatus};
+use triumvir_wire::released::copy_fault as fault;
+use triumvir_wire::v1::{CopyFault, Finding, ParticipantCopies, ParticipantStatus};
 
 use crate::finding::{argument, critical, warning};
 use crate::participants::{down_text, resume};
@@ -104,19 +104,6 @@ pub(crate) fn repair(why: &str) -> &'static str {
     )
 }
 
-/// A copy of an earlier version tells only the error code.
-fn fault(copy: &CopyTrouble) -> CopyFault {
-    let has = |code: Code| copy.why.contains(code.as_str());
-    match copy.fault() {
-        CopyFault::Unspecified if has(Code::OldCopy) => CopyFault::JournalOld,
-        CopyFault::Unspecified if has(Code::OtherDisk) || has(Code::ParticipantRemoved) => {
-            CopyFault::JournalMissing
-        }
-        CopyFault::Unspecified if has(Code::WrongCluster) => CopyFault::JournalForeign,
-        fault => fault,
-    }
-}
-
 fn is_loss(fault: CopyFault) -> bool {
     use CopyFault::{JournalDamaged, JournalMissing, JournalOld};
     matches!(fault, JournalOld | JournalMissing | JournalDamaged)
@@ -124,7 +111,10 @@ fn is_loss(fault: CopyFault) -> bool {
 
 /// Whether a copy has announced itself as the holder, and has no session.
 pub(crate) fn has_unregistered_holder(copies: &ParticipantCopies) -> bool {
-    copies.troubles.iter().any(|copy| copy.why == NO_SESSION)
+    copies
+        .troubles
+        .iter()
+        .any(|copy| fault(copy) == CopyFault::NoSession)
 }
 
 /// Whether a copy has a journal that the cluster accepts.
@@ -223,7 +213,9 @@ pub(crate) fn add(
 /// The kind of finding, and what it says about a participant of which no copy works.
 fn describe(fault: CopyFault) -> (&'static str, &'static str) {
     match fault {
-        CopyFault::Unspecified => ("copy-trouble", "has no copy that can take over"),
+        CopyFault::Unspecified | CopyFault::NoSession => {
+            ("copy-trouble", "has no copy that can take over")
+        }
         CopyFault::Database => ("copy-database", "cannot use the database of its journal"),
         CopyFault::Store => ("copy-store", "cannot use its broker or service"),
         CopyFault::JournalOld => (
@@ -256,7 +248,7 @@ fn describe(fault: CopyFault) -> (&'static str, &'static str) {
 fn remedy(fault: CopyFault, name: &str, why: &str, is_alone: bool) -> String {
     let quoted = argument(name);
     match fault {
-        CopyFault::Unspecified => {
+        CopyFault::Unspecified | CopyFault::NoSession => {
             "if this lasts, read the copy's log, and check that it reaches the replicas and its database".into()
         }
         CopyFault::Database | CopyFault::Store => repair(why).into(),

@@ -111,6 +111,12 @@ pub fn argument(text: &str) -> String {
     }
 }
 
+/// Names the transaction to look at first.
+pub(crate) fn with_txn(txn: Option<&impl AsRef<[u8]>>, finding: Finding) -> Finding {
+    let txn = txn.map_or(&[][..], AsRef::as_ref).to_vec().into();
+    Finding { txn, ..finding }
+}
+
 /// The command that describes `txn`, between backticks.
 pub(crate) fn describe(txn: &[u8]) -> String {
     let txn = ids::txn("txn", txn).map_or("TXN".to_owned(), |txn| txn.to_string());

@@ -2,7 +2,7 @@
 
 use triumvir_wire::v1::{Finding, OutsideStatus};
 
-use crate::finding::{argument, count, critical, describe, warning};
+use crate::finding::{argument, count, critical, describe, warning, with_txn};
 
 /// After this time, a commit that is still owed needs a look. The alert waits as long.
 pub const OWED_MILLIS: u64 = 60_000;
@@ -19,15 +19,18 @@ pub(crate) fn add(resources: &[OutsideStatus], findings: &mut Vec<Finding>) {
 fn stuck(resource: &OutsideStatus) -> Option<Finding> {
     let (first, name) = (resource.stuck.first()?, &resource.name);
     let number = count(resource.stuck.len() as u64, "branch waits", "branches wait");
-    Some(critical(
-        "outside-needs-operator",
-        name,
-        &format!("{number} for an operator at {name}. Its rows stay locked"),
-        "it is from before a restore of the cluster, or it is prepared although its commit was confirmed",
-        &format!(
-            "find out how its other parts have ended, for example with {}, and end it the same way. \
+    Some(with_txn(
+        Some(&first.txn),
+        critical(
+            "outside-needs-operator",
+            name,
+            &format!("{number} for an operator at {name}. Its rows stay locked"),
+            "it is from before a restore of the cluster, or it is prepared although its commit was confirmed",
+            &format!(
+                "find out how its other parts have ended, for example with {}, and end it the same way. \
              `triumvir outside list` has the statements",
-            describe(&first.txn)
+                describe(&first.txn)
+            ),
         ),
     ))
 }
@@ -47,7 +50,7 @@ fn owed(resource: &OutsideStatus) -> Option<Finding> {
     let name = &resource.name;
     let number = count(resource.owed, "commit", "commits");
     (resource.oldest_owed_millis >= OWED_MILLIS).then(|| {
-        critical(
+        with_txn(Some(&resource.oldest_owed), critical(
             "outside-owed",
             name,
             &format!("{name} has not confirmed {number}. Rows may have been locked there for more than a minute"),
@@ -58,7 +61,7 @@ fn owed(resource: &OutsideStatus) -> Option<Finding> {
                 describe(&resource.oldest_owed),
                 argument(name)
             ),
-        )
+        ))
     })
 }
 

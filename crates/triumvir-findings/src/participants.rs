@@ -2,7 +2,7 @@
 
 use triumvir_wire::v1::{Finding, Loss, ParticipantStatus, StatusResponse};
 
-use crate::finding::{argument, count, critical, describe, warning};
+use crate::finding::{argument, count, critical, describe, warning, with_txn};
 use crate::{Facts, copies, replicas};
 
 pub(crate) const LOST: &str = "lost-commits";
@@ -210,17 +210,20 @@ fn lost(loss: &Loss) -> Finding {
         None => "it is not known which ones, so compare its data with the other databases".into(),
     };
     let name = &loss.participant;
-    critical(
-        LOST,
-        name,
-        &format!(
-            "{}. Their clients were told that they are committed",
-            loss_text(loss)
-        ),
-        &loss.why,
-        &format!(
-            "{which}. Enter again what is missing. {}",
-            acknowledge(name)
+    with_txn(
+        loss.txns.first(),
+        critical(
+            LOST,
+            name,
+            &format!(
+                "{}. Their clients were told that they are committed",
+                loss_text(loss)
+            ),
+            &loss.why,
+            &format!(
+                "{which}. Enter again what is missing. {}",
+                acknowledge(name)
+            ),
         ),
     )
 }
@@ -254,5 +257,8 @@ fn heuristic(outcomes: &Loss, is_participant: bool) -> Finding {
     let summary = format!(
         "{number} ended against the decision at {at}. Some changes are missing, or too many"
     );
-    critical(kind, name, &summary, cause, &remedy)
+    with_txn(
+        outcomes.txns.first(),
+        critical(kind, name, &summary, cause, &remedy),
+    )
 }

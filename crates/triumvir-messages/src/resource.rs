@@ -132,13 +132,13 @@ impl<B: Broker> Shared<B> {
             let detail = "a former journal has voted on this transaction";
             return Err(Refusal::new("interrupted", detail).retryable());
         }
-        let texts = part::split(payload)?;
+        let (texts, is_batch) = part::split(payload)?;
         let (mut messages, mut size) = (Vec::new(), Size::default());
         for (number, text) in (1..).zip(&texts) {
             let message = part::read(text, txn, &self.participant, number);
-            let message = message.map_err(part::malformed)?;
-            let checked = self.broker.check(&message);
-            checked.map_err(|why| part::malformed(format!("message {number}: {why}")))?;
+            let malformed = |why| part::blame(part::malformed(why), Some(number), is_batch);
+            let message = message.map_err(malformed)?;
+            self.broker.check(&message).map_err(malformed)?;
             messages.push(message);
             size.add(Size::of(text));
         }
@@ -148,23 +148,24 @@ impl<B: Broker> Shared<B> {
             match self.check_route(messages).await {
                 Err(refusal) if refusal.code == NO_DESTINATION && texts.len() > 1 => {
                     let named = self.first_refused(txn, &texts, &messages[0].to).await;
-                    return Err(named.unwrap_or(refusal));
+                    let (number, own) = named.unzip();
+                    return Err(part::blame(own.unwrap_or(refusal), number, is_batch));
                 }
-                checked => checked?,
+                checked => checked.map_err(|refusal| part::blame(refusal, None, is_batch))?,
             }
         }
         Ok((texts.into_iter().map(str::to_owned).collect(), size))
     }
 
     /// Names the first message that `to` refuses. Otherwise the relay of an outbox would need many aborts to find it.
-    async fn first_refused(&self, txn: TxnId, texts: &[&str], to: &str) -> Option<Refusal> {
+    async fn first_refused(&self, txn: TxnId, texts: &[&str], to: &str) -> Option<(u32, Refusal)> {
         for (number, text) in (1..).zip(texts) {
             let message = part::read(text, txn, &self.participant, number).ok()?;
             if message.to == to
                 && let Err(Refusal { code, detail, .. }) = self.check_route(&[message]).await
             {
-                let detail = format!("message {number}: {detail}");
-                return (code == NO_DESTINATION).then(|| Refusal::new(NO_DESTINATION, detail));
+                return (code == NO_DESTINATION)
+                    .then(|| (number, Refusal::new(NO_DESTINATION, detail)));
             }
         }
         None

@@ -348,6 +348,10 @@ rules! {
     child_keys_by_time,
     /// S33: so do those of a history.
     history_keys_by_time,
+    /// S34: a heartbeat that another has overtaken brings its progress back.
+    progress_goes_back,
+    /// S35: an operator may skip a step as refused that is known to have taken effect.
+    effect_forgotten,
 }
 
 #[cfg(feature = "mutants")]

@@ -7,7 +7,7 @@ use triumvir_protocol::DiskId;
 use triumvir_replication::{InitializeError, StartError, Stopped};
 use triumvir_storage::{Fault, IdentityError, OpenError, StorageError, WriteError};
 use triumvir_transport::CredentialsError;
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 /// Why a replica could not start or had to stop. For each variant, the operator has to do something
 /// different.
@@ -63,7 +63,7 @@ pub enum ReplicaError {
         /// The address of the replica that answered.
         witness: String,
         /// The error that it answered.
-        failure: Failure,
+        failure: ApiError,
     },
     /// This replica was removed from the cluster.
     #[error("this replica, {replica}, was removed from the cluster")]

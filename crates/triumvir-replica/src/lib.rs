@@ -46,4 +46,4 @@ pub use run::run_with_logins;
 pub use run::{run, run_on};
 pub use shutdown::Shutdown;
 #[doc(hidden)]
-pub use simulation::run_in_simulation;
+pub use simulation::{run_in_memory, run_in_simulation};

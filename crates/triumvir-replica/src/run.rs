@@ -34,6 +34,7 @@ use crate::state::input::Input;
 use crate::state::peer_addresses::Named;
 use crate::state::peer_channels::PeerChannels;
 use crate::state::start_counters::Starts;
+use crate::state::turns::Turns;
 use crate::state::view::View;
 use crate::time::clock::ClusterClock;
 use crate::{Config, Listeners, Logins, ReplicaError, Shutdown};
@@ -101,7 +102,16 @@ fn run_on_disk(
             ..Options::default()
         };
         let open = move |config: &Config| Database::open(&config.data, &options);
-        run_with(config, open, listeners, services, shutdown, None).await
+        run_with(
+            config,
+            open,
+            listeners,
+            services,
+            shutdown,
+            ClusterClock::new(),
+            None,
+        )
+        .await
     })
 }
 
@@ -112,6 +122,7 @@ pub(crate) async fn run_with(
     listeners: Listeners,
     services: (Routes, Logins),
     shutdown: Shutdown,
+    clock: ClusterClock,
     observer: Option<Observer>,
 ) -> Result<(), ReplicaError> {
     config.check()?;
@@ -129,6 +140,7 @@ pub(crate) async fn run_with(
         credentials,
         (disk, had_state, starts),
         shutdown.clone(),
+        clock,
         observer,
     );
     let replication = replica.serve(listeners, services, handle);
@@ -196,6 +208,7 @@ impl Replica {
         credentials: Credentials,
         (disk, had_state, starts): (triumvir_protocol::DiskId, bool, Starts),
         shutdown: Shutdown,
+        clock: ClusterClock,
         observer: Option<Observer>,
     ) -> (Self, mpsc::Sender<MachineEvent>) {
         let config = Arc::new(config);
@@ -214,7 +227,7 @@ impl Replica {
             observer,
         };
         let memory = MemoryBudget::new(config.memory_budget_bytes);
-        let clock = Arc::new(ClusterClock::new());
+        let clock = Arc::new(clock);
         let owner = Owner::new(
             config.clone(),
             clock.clone(),
@@ -237,6 +250,7 @@ impl Replica {
             disk,
             starts,
             named: Named::default(),
+            turns: Turns::default(),
             had_state,
             inbox,
             view: view_receiver,

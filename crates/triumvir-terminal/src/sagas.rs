@@ -3,7 +3,7 @@
 mod timeline;
 
 use triumvir_client::{Client, Failure};
-use triumvir_wire::sagas::{EventView, FailedView, SagaView, StepView, TOOK_EFFECT};
+use triumvir_wire::sagas::{EventView, FailedView, SagaView, StepView};
 use triumvir_wire::v1::{ListSagasRequest, SagaKind};
 
 pub use self::timeline::{Line, timeline};
@@ -112,7 +112,7 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "stuck" if is_at_join(saga) => {
             "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
         }
-        "stuck" if took_effect(saga) => {
+        "stuck" if saga.took_effect => {
             "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
         }
         "stuck" if is_at_call(saga) && saga.failures > 0 => {
@@ -189,16 +189,9 @@ fn awaits_children(saga: &SagaView) -> bool {
     })
 }
 
-/// Whether it is stuck only for what its step has chosen.
-fn took_effect(saga: &SagaView) -> bool {
-    saga.stuck
-        .as_ref()
-        .is_some_and(|why| why.ends_with(TOOK_EFFECT))
-}
-
 /// Whether the current step can be skipped as refused.
 pub fn may_refuse(saga: &SagaView) -> bool {
-    may_turn(saga) && !took_effect(saga)
+    may_turn(saga) && !saga.took_effect
 }
 
 fn may_turn(saga: &SagaView) -> bool {

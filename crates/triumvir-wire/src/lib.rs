@@ -18,6 +18,8 @@ pub mod message;
 pub mod outside;
 mod random_state;
 #[doc(hidden)]
+pub mod released;
+#[doc(hidden)]
 pub mod sagas;
 pub mod status;
 pub mod stored;
@@ -28,6 +30,8 @@ pub use address::{Address, AddressError, host, items};
 pub use error::WireError;
 pub use memory_budget::{Charge, MemoryBudget};
 pub use random_state::RandomState;
+#[doc(hidden)]
+pub use status::{ApiError, Reason};
 pub use status::{Applied, Code, Failure};
 pub use support::SupportService;
 

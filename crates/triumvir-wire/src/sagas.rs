@@ -4,6 +4,7 @@ mod check;
 mod convert;
 mod describe;
 mod flow;
+mod markers;
 mod view;
 mod worker;
 
@@ -17,7 +18,7 @@ pub use worker::{Code as StepCode, TIMEOUT_DEFAULT, Worker, claimant};
 #[doc(hidden)]
 pub use {
     flow::{schedule_name, signal_id, then},
-    triumvir_protocol::sagas::{Refusal, TOOK_EFFECT},
+    markers::{MARKERS_JSON, markers},
     view::{ChildView, QueuedView, ScheduleView},
     worker::Limit,
 };

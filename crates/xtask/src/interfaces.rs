@@ -88,7 +88,7 @@ fn directory() -> PathBuf {
 }
 
 /// Extracts a revision, unless that is done. Returns its root.
-fn extract(revision: &str) -> anyhow::Result<PathBuf> {
+pub(crate) fn extract(revision: &str) -> anyhow::Result<PathBuf> {
     let commit = process::git(&["rev-parse", "--verify", &format!("{revision}^{{commit}}")])?;
     let source = directory().join(commit.trim()).join("source");
     once(&source, |partial| {

@@ -6,6 +6,7 @@ mod dependencies;
 mod documents;
 mod failpoints;
 mod features;
+mod layers;
 mod sources;
 
 use std::path::Path;
@@ -31,6 +32,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     dependencies::check(&mut findings)?;
     failpoints::check(&mut findings)?;
     features::check(&mut findings)?;
+    layers::check(&files, &mut findings)?;
     sources::check(&files, &mut findings)?;
     documents::check(&files, &mut findings)?;
     commands::check(&files, &mut findings)?;

@@ -48,5 +48,13 @@ pub(crate) fn from(revision: &str) -> anyhow::Result<()> {
         );
         tests += " - test(/hosted|sagas/)";
     }
-    run(suite.of(&tests).env(EARLIER, earlier))
+    if !includes(OUTBOX) {
+        eprintln!("{revision} has no local steps, so its workers do not run beside today's");
+        tests += " - test(workers)";
+    }
+    let source = crate::interfaces::extract(revision)?;
+    run(suite
+        .of(&tests)
+        .env(EARLIER, earlier)
+        .env("TRIUMVIR_EARLIER_SOURCE", source))
 }

@@ -264,7 +264,7 @@ async fn reader(at: &str, globals: &Globals) -> Result<KvReader, Failure> {
 }
 
 /// The address of a participant, from the replica that has applied the most log entries.
-pub(super) async fn address(client: &Client, name: &str) -> Result<String, Failure> {
+pub(crate) async fn address(client: &Client, name: &str) -> Result<String, Failure> {
     let status = client.newest_status().await.map_err(|failure| {
         Failure::from(failure).next(
             "start the replicas. `triumvir kv` works without them if --at has the address of the \

@@ -10,7 +10,7 @@ use triumvir_postgres::{Postgres, PostgresConfig};
 use triumvir_testkit::Metrics;
 
 use super::outbox::{self, Outbox};
-use super::{CHECK_MAX, Participant, Ports, Store};
+use super::{CHECK_MAX, Participant, Store};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -80,9 +80,9 @@ impl Hosted {
     }
 
     /// Whether each holder has checked what was prepared before. What is prepared earlier may be left to an operator.
-    pub(super) async fn are_checked(&self, ports: Ports) -> bool {
+    pub(super) async fn are_checked(&self, http: &[String]) -> bool {
         let mut left: Vec<_> = self.databases.iter().map(|(name, _)| name).collect();
-        for address in ports.http().iter().filter_map(|text| text.parse().ok()) {
+        for address in http.iter().filter_map(|text| text.parse().ok()) {
             if !left.is_empty()
                 && let Ok(response) = triumvir_testkit::get(address, "/metrics").await
             {

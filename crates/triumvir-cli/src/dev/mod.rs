@@ -7,6 +7,7 @@ mod hosted;
 mod last_folder;
 mod outbox;
 mod process;
+pub(crate) mod test_server;
 
 use std::collections::HashSet;
 use std::fs::DirBuilder;
@@ -70,18 +71,39 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// Arguments of `triumvir dev`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=redis://… for Redis or Valkey, NAME=webhook:RECEIVER=URL for webhooks, NAME=http://… or NAME=grpc://… for a service, NAME=kv for a key-value store
-    #[arg(long = "participant", value_name = "NAME=WHAT", value_parser = participant)]
-    participants: Vec<Participant>,
-    /// Relay the table triumvir_outbox of a database to brokers and sagas, such as orders=events,saga.order
-    #[arg(long = "outbox", value_name = "NAME=LIST", value_parser = outbox::parse)]
-    outboxes: Vec<outbox::Outbox>,
+    #[command(flatten)]
+    with: Participants,
     /// The directory for data and logs
     #[arg(long, value_name = "DIR", default_value = "triumvir-data/dev")]
     data: PathBuf,
     /// The port of the first replica. The others use the next two ports, and their HTTP interfaces the ports 100 above
     #[arg(long, value_name = "PORT", default_value_t = Ports::default().0, value_parser = clap::value_parser!(u16).range(1..=65000))]
     port: u16,
+}
+
+/// The participants of a cluster for development or tests.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Participants {
+    /// A participant: NAME=postgres://… or NAME=mysql://… for a database, NAME=kafka://…, NAME=activemq://…, NAME=nats://… or NAME=amqp://… for a message broker, NAME=redis://… for Redis or Valkey, NAME=webhook:RECEIVER=URL for webhooks, NAME=http://… or NAME=grpc://… for a service, NAME=kv for a key-value store
+    #[arg(long = "participant", value_name = "NAME=WHAT", value_parser = participant)]
+    participants: Vec<Participant>,
+    /// Relay the table triumvir_outbox of a database to brokers and sagas, such as orders=events,saga.order
+    #[arg(long = "outbox", value_name = "NAME=LIST", value_parser = outbox::parse)]
+    outboxes: Vec<outbox::Outbox>,
+}
+
+impl Participants {
+    async fn check(&self) -> Result<(), Failure> {
+        check_names(&self.participants)?;
+        outbox::check(&self.outboxes, &self.participants)?;
+        // A database with an outbox needs no prepared transactions. `Hosted::choose` checks the rest.
+        for participant in &self.participants {
+            if !outbox::has(&self.outboxes, &participant.name) {
+                check(participant).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The ports of the replicas, which follow each other. This is the first one.
@@ -161,19 +183,12 @@ fn participant(text: &str) -> Result<Participant, String> {
 /// A database cannot take part, or a process does not start.
 pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode> {
     let ports = Ports(args.port);
-    check_names(&args.participants)?;
     check_ports(ports)?;
-    outbox::check(&args.outboxes, &args.participants)?;
-    // A database with an outbox needs no prepared transactions. `Hosted::choose` checks the rest.
-    for participant in &args.participants {
-        if !outbox::has(&args.outboxes, &participant.name) {
-            check(participant).await?;
-        }
-    }
+    args.with.check().await?;
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700).create(&args.data)?;
     let data = args.data.canonicalize()?;
-    if let Some((name, last)) = last_folder::other(&args.participants, &data) {
+    if let Some((name, last)) = last_folder::other(&args.with.participants, &data) {
         let last = last.display();
         output.note(format!(
             "{name} was last used by the cluster in {last}. This one in {} does not know its transactions: a \
@@ -181,19 +196,22 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
             data.display()
         ));
     }
-    let hosted = Hosted::choose(&args.participants, &args.outboxes, &data, output).await?;
-    last_folder::remember(&args.participants, &data);
+    let hosted =
+        Hosted::choose(&args.with.participants, &args.with.outboxes, &data, output).await?;
+    last_folder::remember(&args.with.participants, &data);
+    let (grpc, http) = (ports.grpc(), ports.http());
     let group = ProcessGroup::new()?;
     let mut signals = Signals::new()?;
     let replicas = (1..=REPLICAS).map(|id| Role::Replica(id, hosted.clone()));
     let apart = args
+        .with
         .participants
         .iter()
         .filter(|one| !hosted.has(&one.name));
     let participants = apart.cloned().map(Role::Participant);
     let mut processes = Vec::new();
     for role in replicas.chain(participants) {
-        processes.push(DevProcess::start(role, ports, &args.data, &group)?);
+        processes.push(DevProcess::start(role, &grpc, &args.data, &group)?);
     }
     let console = Console::bind(
         0,
@@ -209,10 +227,15 @@ pub(crate) async fn run(args: &Args, output: &Output) -> anyhow::Result<ExitCode
     ));
     let _console = AbortOnDropHandle::new(tokio::spawn(console.serve()));
     tokio::select! {
-        ready = ready(&mut processes, ports, &args.participants, &hosted) => ready?,
+        ready = ready(&mut processes, (&grpc, &http), &args.with.participants, &hosted) => ready?,
         _ = signals.next() => return stop(processes).await,
     }
-    output.raw(&guide::guide(&args.participants, ports, &args.data, &url))?;
+    output.raw(&guide::guide(
+        &args.with.participants,
+        ports,
+        &args.data,
+        &url,
+    ))?;
     supervise(processes, &group, signals, output).await
 }
 
@@ -307,11 +330,11 @@ async fn check(participant: &Participant) -> Result<(), Failure> {
 /// Waits until every participant has a session with the leader, and the hosted databases are checked.
 async fn ready(
     processes: &mut [DevProcess],
-    ports: Ports,
+    (grpc, http): (&[String], &[String]),
     participants: &[Participant],
     hosted: &Hosted,
 ) -> Result<(), Failure> {
-    let client = Client::builder().replicas(ports.grpc());
+    let client = Client::builder().replicas(grpc);
     let client = client.timeout(Duration::from_secs(1)).build()?;
     let until = Instant::now() + READY_MAX;
     loop {
@@ -334,7 +357,7 @@ async fn ready(
         };
         if participants.iter().all(|one| connected(&one.name))
             && leading.next().is_some()
-            && hosted.are_checked(ports).await
+            && hosted.are_checked(http).await
         {
             return Ok(());
         }
@@ -343,7 +366,7 @@ async fn ready(
             let next = "read the log files in the data directory";
             return Err(Failure::new(Exit::Internal, message).next(next));
         }
-        sleep(Duration::from_millis(100)).await;
+        sleep(Duration::from_millis(25)).await;
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 use triumvir_testkit::{Process, ProcessGroup, remove_settings};
 
-use super::{Hosted, Participant, Ports, Store};
+use super::{Hosted, Participant, Store};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::settings::database_variable;
@@ -49,7 +49,7 @@ pub(super) enum Role {
 #[derive(Debug)]
 pub(super) struct DevProcess {
     role: Role,
-    ports: Ports,
+    replicas: Vec<String>,
     folder: PathBuf,
     process: Process,
 }
@@ -57,22 +57,22 @@ pub(super) struct DevProcess {
 impl DevProcess {
     pub(super) fn start(
         role: Role,
-        ports: Ports,
+        replicas: &[String],
         data: &Path,
         group: &ProcessGroup,
     ) -> anyhow::Result<Self> {
         let folder = data.join(role.folder());
-        let process = spawn(&role, ports, &folder, group)?;
+        let process = spawn(&role, replicas, &folder, group)?;
         Ok(Self {
             role,
-            ports,
+            replicas: replicas.to_vec(),
             folder,
             process,
         })
     }
 
     pub(super) fn restart(&mut self, group: &ProcessGroup) -> anyhow::Result<()> {
-        self.process = spawn(&self.role, self.ports, &self.folder, group)?;
+        self.process = spawn(&self.role, &self.replicas, &self.folder, group)?;
         Ok(())
     }
 
@@ -139,7 +139,7 @@ static PROGRAM: LazyLock<std::io::Result<PathBuf>> = LazyLock::new(std::env::cur
 
 fn spawn(
     role: &Role,
-    ports: Ports,
+    replicas: &[String],
     folder: &Path,
     group: &ProcessGroup,
 ) -> anyhow::Result<Process> {
@@ -150,7 +150,7 @@ fn spawn(
     // No URL is on the command line, because other users of the machine could read it.
     match role {
         Role::Replica(id, hosted) => {
-            let members = ports.grpc().into_iter().zip(1..);
+            let members = replicas.iter().zip(1..);
             let members = members.map(|(address, replica)| format!("{replica}={address}"));
             let members: Vec<_> = members.collect();
             command.args(["server", "--replica", &id.to_string()]);
@@ -174,7 +174,7 @@ fn spawn(
                 Store::Service(url) => ("service", Some(url)),
             };
             command.args(["participant", kind, "--name", name]);
-            command.args(["--replicas", &ports.grpc().join(",")]);
+            command.args(["--replicas", &replicas.join(",")]);
             if kind == "postgres" {
                 command.arg("--allow-sql");
             }

@@ -24,6 +24,8 @@ pub(super) struct Flow {
     deadline: Instant,
     /// When it has last sent a heartbeat.
     beaten: Option<Instant>,
+    /// How many it has sent.
+    beats: u64,
     /// The progress of the last heartbeat, if that was dropped.
     dropped: Option<Value>,
     /// A heartbeat has told the function that its saga is to be undone.
@@ -37,6 +39,7 @@ impl Flow {
             later: None,
             deadline: Instant::now() + timeout,
             beaten: None,
+            beats: 0,
             dropped: None,
             is_cancelled: false,
         })
@@ -124,7 +127,13 @@ impl StepAttempt {
 
     async fn send_heartbeat(&self, progress: Option<Value>) -> Result<(), StepError> {
         let sent = Instant::now();
+        let number = {
+            let mut flow = self.flow();
+            flow.beats += 1;
+            flow.beats
+        };
         let request = v1::HeartbeatRequest {
+            number,
             kind: self.saga.split('/').next().unwrap_or_default().into(),
             txn: ids::txn_bytes(self.txn()),
             progress: progress.map(|value| value.to_string()),

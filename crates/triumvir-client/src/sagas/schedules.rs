@@ -10,6 +10,19 @@ use super::{Sagas, Stub};
 use crate::call::CallError;
 
 impl Sagas<'_> {
+    /// Moves the clock of a test server, and returns its time. That is not idempotent, so the request is sent once.
+    #[doc(hidden)]
+    pub async fn advance_clock(
+        self,
+        request: v1::AdvanceClockRequest,
+    ) -> Result<u64, crate::ApiError> {
+        let mut stub = super::Stub::new(self.0.replicas().current().channel.clone());
+        match stub.advance_clock(request).await {
+            Ok(answer) => Ok(answer.into_inner().now_millis),
+            Err(status) => Err(crate::ApiError::from_status(&status)),
+        }
+    }
+
     /// Sets the schedule `KIND/NAME`. `zone` is a name such as `UTC` or `Europe/Berlin`. Returns the schedules of that kind.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use triumvir_protocol::TxnId;
 use triumvir_wire::v1::{self, SagaDescription};
-use triumvir_wire::{Failure, ids};
+use triumvir_wire::{ApiError, Failure, ids};
 
 use super::Sagas;
 
@@ -65,10 +65,22 @@ impl Sagas<'_> {
     /// # Errors
     ///
     /// As [`Sagas::signal`] and [`Sagas::start`]. Its transaction can go on without the signal if the error says that nothing was applied.
-    pub async fn send(self, SagaSignal(request): SagaSignal) -> Result<SagaDescription, Failure> {
+    pub async fn send(self, signal: SagaSignal) -> Result<SagaDescription, Failure> {
+        Ok(self.send_with_reason(signal).await?)
+    }
+
+    /// Like [`Sagas::send`].
+    ///
+    /// # Errors
+    ///
+    /// The error also has a [`Reason`](crate::Reason), which tells a full queue from a full cluster, for example.
+    pub async fn send_with_reason(
+        self,
+        SagaSignal(request): SagaSignal,
+    ) -> Result<SagaDescription, ApiError> {
         if request.start.is_some() || !request.txn.is_empty() {
             return self
-                .change(request, |mut stub, request| async move {
+                .change_with_reason(request, |mut stub, request| async move {
                     stub.send(request).await
                 })
                 .await;
@@ -87,7 +99,7 @@ impl Sagas<'_> {
             value,
             id,
         };
-        self.change(request, |mut stub, request| async move {
+        self.change_with_reason(request, |mut stub, request| async move {
             stub.signal(request).await
         })
         .await

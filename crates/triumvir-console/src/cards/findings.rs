@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use triumvir_findings::replica_of;
-use triumvir_terminal::view::parse_txn;
 use triumvir_wire::v1::Finding;
 
 use super::{Card, Todo, Tone, capital};
@@ -107,8 +106,7 @@ fn link(finding: &Finding) -> Option<(String, String)> {
         | "outbox-unknown-destination"
         | "outbox-unreadable" => (outboxes::path(name), "Open this outbox"),
         _ => {
-            let (_, rest) = finding.remedy.split_once("`triumvir describe ")?;
-            let txn = parse_txn(rest.split_once('`')?.0).ok()?;
+            let txn = triumvir_wire::ids::txn("txn", &finding.txn).ok()?;
             (format!("transaction/{txn}"), "Open this transaction")
         }
     };

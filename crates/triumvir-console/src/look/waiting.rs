@@ -13,9 +13,6 @@ use crate::words::{age, list};
 /// Younger ones are in normal progress.
 const YOUNG: Duration = Duration::from_secs(3);
 
-/// What a participant says about work for which no commit request has come.
-const UNASKED: &str = "a commit request";
-
 /// A transaction that has not ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
@@ -177,7 +174,7 @@ impl Known {
     /// Whether an application has prepared it, and the cluster knows nothing of it.
     fn is_unasked(&self) -> bool {
         let mut prepared = self.prepared.iter();
-        self.listed.is_none() && prepared.any(|(_, one)| one.waits_for == UNASKED)
+        self.listed.is_none() && prepared.any(|(_, one)| one.undone_in_millis.is_some())
     }
 
     fn end(&self) -> &'static str {

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use triumvir_adapter::outbox::mark_batch;
 use triumvir_client::{AbortCause, Code, CommitError, NoReason, payload};
-use triumvir_wire::document::publish::{MESSAGES_MAX, Record, Value};
+use triumvir_wire::document::publish::{Blame, MESSAGES_MAX, Record, Value};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
+use triumvir_wire::released;
 
 use super::Relay;
 use crate::part::{self, Message};
@@ -13,6 +14,8 @@ use crate::table::{Answer, Row, Table};
 
 const BEGIN: &str = r#"{"publish":["#;
 const END: &str = "]}";
+/// Follows the first brace of the part.
+const BATCH: &str = r#""batch":true,"#;
 /// How many refusals are remembered.
 const REFUSALS_MAX: usize = 1000;
 
@@ -89,7 +92,12 @@ impl<T: Table> Relay<T> {
             admitted.extend(self.held.admit(row, read).map(|read| (row, read)));
         }
         self.held.mark(&self.shared.table, self.at.name()).await?;
-        let (part, count) = merge(&admitted);
+        let (mut part, count) = merge(&admitted);
+        let says_batch =
+            !self.has_released_adapter && part.len() + BATCH.len() <= PAYLOAD_BYTES_MAX;
+        if says_batch {
+            part.insert_str(1, BATCH);
+        }
         let batch = &admitted[..count];
         if batch.is_empty() {
             return Ok(true);
@@ -100,12 +108,17 @@ impl<T: Table> Relay<T> {
         let txn = mark_batch(self.shared.client.draw_txn());
         match self.commit(txn, transaction, rows).await {
             Ok(()) => Ok(count == admitted.len()),
-            Err(error) => self.blame(batch, &error).await.map(|()| false),
+            Err(error) => self.blame(batch, says_batch, &error).await.map(|()| false),
         }
     }
 
     /// Marks the row that has caused `error`, or halves the next batch until that row is alone. Fails if it was no row.
-    async fn blame(&mut self, batch: &[Admitted<'_>], error: &CommitError) -> Answer<()> {
+    async fn blame(
+        &mut self,
+        batch: &[Admitted<'_>],
+        says_batch: bool,
+        error: &CommitError,
+    ) -> Answer<()> {
         let (code, detail) = match error {
             CommitError::Aborted {
                 cause:
@@ -131,22 +144,34 @@ impl<T: Table> Relay<T> {
             }
             error => return Err(error.to_string()),
         };
+        let blame = match serde_json::from_str(detail) {
+            Ok(blame) => blame,
+            Err(_) if code.is_empty() => Blame {
+                message: None,
+                why: detail.to_owned(),
+            },
+            Err(_) if says_batch => {
+                self.has_released_adapter = true;
+                return Ok(());
+            }
+            Err(_) => released::blame(detail),
+        };
         let culprit = match batch {
             [(row, messages)] if messages.len() == 1 => {
-                Some((*row, &messages[0], detail.to_owned()))
+                Some((*row, &messages[0], blame.to_string()))
             }
-            _ => named(batch, detail).filter(|_| !code.is_empty()),
+            _ => named(batch, &blame),
         };
         match (culprit, batch) {
             (Some((row, Message { record, .. }, cause)), _) => {
                 // Redis can forbid one key of a prefix, and allow the others.
                 if code == "no-destination" && !record.to.starts_with("key:") {
-                    let why = numbered(&cause).map_or(&*cause, |(_, why)| why);
-                    self.refusals.add(record, (row.id, self.floor.seen()), why);
+                    self.refusals
+                        .add(record, (row.id, self.floor.seen()), &blame.why);
                 }
                 self.held.refuse(row, &cause);
             }
-            (None, [(row, _)]) => self.held.refuse(row, detail),
+            (None, [(row, _)]) => self.held.refuse(row, &blame.to_string()),
             (None, _) => self.limit = batch.len().div_ceil(2),
         }
         self.held.mark(&self.shared.table, self.at.name()).await
@@ -164,7 +189,8 @@ fn merge(rows: &[Admitted<'_>]) -> (String, usize) {
         let bytes: usize = own.iter().map(|message| message.json.len() + 1).sum();
         messages += own.len();
         if count > 0
-            && (messages > MESSAGES_MAX || part.len() + bytes + END.len() > PAYLOAD_BYTES_MAX)
+            && (messages > MESSAGES_MAX
+                || part.len() + bytes + END.len() + BATCH.len() > PAYLOAD_BYTES_MAX)
         {
             break;
         }
@@ -175,18 +201,12 @@ fn merge(rows: &[Admitted<'_>]) -> (String, usize) {
     (part + END, count)
 }
 
-/// Splits a refusal such as `message 7: …`.
-fn numbered(detail: &str) -> Option<(usize, &str)> {
-    let (number, why) = detail.strip_prefix("message ")?.split_once(": ")?;
-    Some((number.parse().ok()?, why))
-}
-
 /// The message that a refusal names, with its row, and the refusal in the numbers of that row.
 fn named<'a, 'b>(
     batch: &'b [Admitted<'a>],
-    detail: &str,
+    blame: &Blame,
 ) -> Option<(&'a Row, &'b Message<'a>, String)> {
-    let (number, why) = numbered(detail)?;
+    let (number, why) = (blame.message? as usize, &blame.why);
     let mut all = batch
         .iter()
         .flat_map(|(row, messages)| (1..).zip(messages).map(|own| (*row, own)));

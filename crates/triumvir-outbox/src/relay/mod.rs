@@ -49,6 +49,8 @@ struct Relay<T> {
     floor: Floor,
     held: Held,
     refusals: Refusals,
+    /// The broker's adapter has refused the field `batch`, as those up to ebf3a2f2 do.
+    has_released_adapter: bool,
     /// How many rows the next batch may have.
     limit: usize,
     /// Whether the destination carries keys. `None` until the cluster has been asked.
@@ -67,6 +69,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         floor: Floor::default(),
         held: Held::default(),
         refusals: Refusals::default(),
+        has_released_adapter: false,
         limit: MESSAGES_MAX,
         has_keys: None,
         applied: None,

@@ -4,10 +4,9 @@ use std::collections::HashSet;
 
 use futures::future::join_all;
 use redb::TableDefinition;
-use triumvir_client::{Code, Failure, SagaSignal, State as TxnState};
+use triumvir_client::{ApiError, Code, Reason, SagaSignal, State as TxnState};
 use triumvir_participant::Write;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
-use triumvir_wire::sagas::Refusal;
 
 use super::Relay;
 use crate::batches::Batch;
@@ -28,13 +27,8 @@ const OF_THE_ROW: [Code; 4] = [
     Code::UnknownSaga,
 ];
 
-/// Whether this one saga cannot take a signal yet.
-fn is_too_early(failure: &Failure) -> bool {
-    let reasons = [Refusal::QueueFull, Refusal::Ending];
-    reasons
-        .iter()
-        .any(|why| failure.detail.ends_with(&why.to_string()))
-}
+/// The reasons for which one saga cannot take a signal yet.
+const TOO_EARLY: [Reason; 2] = [Reason::QUEUE_FULL, Reason::SAGA_ENDING];
 
 impl<T: Table> Relay<T> {
     /// Makes the calls of the first `rows`. Returns whether none of them is still ready.
@@ -152,7 +146,7 @@ impl<T: Table> Relay<T> {
             let name = call.signal.as_deref().unwrap_or_default();
             let signal = SagaSignal::new(&call.saga, name, &call.value).id(&call.id);
             let signal = call.start.iter().fold(signal, SagaSignal::or_start);
-            signalling.push(shared.client.sagas().send(signal));
+            signalling.push(shared.client.sagas().send_with_reason(signal));
         }
         let (sent, failure) = self.sort_out(calls, join_all(signalling).await);
         let batch = Batch::of(self.at.name(), sent.into_iter());
@@ -167,13 +161,13 @@ impl<T: Table> Relay<T> {
     fn sort_out<'a, A>(
         &mut self,
         calls: &[(&'a Row, SagaCall)],
-        answers: Vec<Result<A, Failure>>,
-    ) -> (Vec<&'a Row>, Option<Failure>) {
+        answers: Vec<Result<A, impl Into<ApiError>>>,
+    ) -> (Vec<&'a Row>, Option<ApiError>) {
         let (mut done, mut worst) = (Vec::new(), None);
         for ((row, _), answer) in calls.iter().zip(answers) {
-            match answer {
+            match answer.map_err(Into::into) {
                 Ok(_) => done.push(*row),
-                Err(failure) if is_too_early(&failure) => self.held.postpone(row),
+                Err(failure) if TOO_EARLY.contains(&failure.reason) => self.held.postpone(row),
                 Err(failure) if OF_THE_ROW.contains(&failure.code) => {
                     self.held.refuse(row, &failure.detail);
                 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::sagas::Applied;
 use super::{Decisions, Ended, RecordState};
 use crate::sagas::{
-    Claimant, NO_VALUE, Offer, Refusal, Release, Saga, SagaName, StepKind, TOOK_EFFECT, Task, Then,
+    Claimant, NO_VALUE, Offer, Progress, Refusal, Release, Saga, SagaName, StepKind, Task, Then,
+    released,
 };
 use crate::{AbortReason, Decision, Digest, Record, TxnId};
 
@@ -58,7 +59,7 @@ impl Decisions {
         }
     }
 
-    pub(super) fn apply_heartbeat(&mut self, txn: TxnId, progress: Option<Arc<str>>) -> Applied {
+    pub(super) fn apply_heartbeat(&mut self, txn: TxnId, progress: Option<Progress>) -> Applied {
         let name = self.sagas.attempts().get(&txn).cloned();
         let (rules, now) = (self.rules, self.sagas.now);
         self.apply_to(&name.ok_or(Refusal::NotBound)?, |saga| {
@@ -81,7 +82,7 @@ impl Decisions {
         let end = (NO_VALUE.into(), then.unwrap_or(&attempt.then));
         saga.finish(self.rules, Some(txn), end, now);
         saga.settle(self.rules, self.sagas.declared_for(name.kind()), now);
-        Some((name.clone(), saga.need()??)).filter(|_| saga.back || saga.repeats == 0)
+        Some((name.clone(), saga.need()??)).filter(|_| saga.path.back || saga.path.repeats == 0)
     }
 
     /// Why a Result record would be refused, or would make the saga stuck, with the name that is to blame. `txn` is undecided.
@@ -109,7 +110,7 @@ impl Decisions {
             Some(_) if has_parts => return Ok(()),
             Some(_) => Refusal::TransactionOver,
             None if has_parts && acts_alone => Refusal::CallWithParts,
-            None if !saga.back && !saga.has_room_for_result(value) => Refusal::TooLarge,
+            None if !saga.path.back && !saga.has_room_for_result(value) => Refusal::TooLarge,
             None if saga.substitute(then).is_some() => return Ok(()),
             None => {
                 saga.check_goto(self.rules, then.goto.as_ref())?;
@@ -145,18 +146,22 @@ impl Decisions {
         let saga = self.sagas.attempted(txn);
         let attempt = saga.and_then(|saga| saga.attempt.as_ref());
         if let Err((refusal, culprit)) = checked {
-            let how = match refusal {
-                Refusal::NotBound | Refusal::TransactionOver => return Err(refusal),
-                Refusal::CallWithParts => Release::Stuck,
-                _ if attempt.is_some_and(|one| one.by.is_some()) => Release::Fatal,
-                _ => Release::Stuck,
-            };
             let acts_alone = saga
                 .and_then(Saga::current)
                 .is_some_and(|step| step.kind.acts_alone());
+            let has_fields = self.feature_level() >= released::FIELDS_LEVEL;
+            let how = match refusal {
+                Refusal::NotBound | Refusal::TransactionOver => return Err(refusal),
+                Refusal::CallWithParts => Release::Stuck,
+                _ if acts_alone && has_fields => Release::TookEffect,
+                _ if attempt.is_some_and(|one| one.by.is_some()) => Release::Fatal,
+                _ => Release::Stuck,
+            };
             let why = match culprit {
                 "" => refusal.to_string(),
-                culprit if acts_alone => format!("{refusal}: {culprit}{TOOK_EFFECT}"),
+                culprit if acts_alone && !has_fields => {
+                    format!("{refusal}: {culprit}{}", released::TOOK_EFFECT)
+                }
                 culprit => format!("{refusal}: {culprit}"),
             };
             return self.apply_release(txn, &how(Record::cut(&why).into()), None);
@@ -168,7 +173,11 @@ impl Decisions {
                 self.start_children(&name, txn, &mut then);
             }
             self.change_saga(&name, |saga| {
-                let value = if saga.back { NO_VALUE.into() } else { value };
+                let value = if saga.path.back {
+                    NO_VALUE.into()
+                } else {
+                    value
+                };
                 if let Some(attempt) = saga.attempt.as_mut().filter(|_| is_first) {
                     attempt.result = Some((digest.unwrap_or(NO_PARTS), value));
                     attempt.then = then;
@@ -323,7 +332,7 @@ impl Decisions {
             self.change_saga(&name, |saga| {
                 let worker = saga.worker().cloned();
                 match saga.attempt.take().map(|one| (one.result, one.then)) {
-                    None => (saga.starting, saga.replaces, saga.due) = (None, None, now),
+                    None => (saga.starting, saga.replaces, saga.step.due) = (None, None, now),
                     Some((Some((_, value)), then)) => {
                         saga.finish(rules, Some(txn), (value, &then), now)
                     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Decisions;
-use crate::sagas::{Binding, Saga, SagaName};
+use crate::sagas::{Binding, Saga, SagaName, Stuck};
 use crate::{ParticipantId, Record, TxnId};
 
 impl Decisions {
@@ -21,7 +21,9 @@ impl Decisions {
             return;
         }
         for name in self.sagas_of(txn) {
-            self.change_saga(&name, |saga| saga.stuck = Some(Record::cut(why).into()));
+            self.change_saga(&name, |saga| {
+                saga.stuck = Some(Stuck::Damaged(Record::cut(why).into()))
+            });
         }
     }
 
@@ -85,7 +87,7 @@ impl Decisions {
             let bound = self.sagas.get(&name).and_then(Saga::binding);
             let stays = bound.is_some_and(|bound| self.is_known_to_commit(bound.txn))
                 && !self.rules.restore_drops_commit();
-            let is_child = |saga: &Saga| saga.starting.is_some() && saga.parent.is_some();
+            let is_child = |saga: &Saga| saga.starting.is_some() && saga.family.parent.is_some();
             if !stays && self.sagas.get(&name).is_some_and(is_child) {
                 // Its parent does not know it, and may start it again.
                 self.sagas.put(&name, None);
@@ -104,11 +106,11 @@ impl Decisions {
                     .into(),
                     (None, None) => behind.clone(),
                 };
-                if let Some(before) = &saga.stuck {
+                if let Some(before) = saga.stuck.as_ref().map(Stuck::why) {
                     why = Record::cut(&format!("{why}. Before that, {before}")).into();
                 }
                 if !runs {
-                    (saga.stuck, saga.restored) = (Some(why), true);
+                    (saga.stuck, saga.restored) = (Some(Stuck::Damaged(why)), true);
                 }
             });
         }

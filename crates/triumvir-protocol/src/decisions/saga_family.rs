@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Decisions;
 use crate::TxnId;
-use crate::sagas::{Refusal, Saga, SagaName, Then};
+use crate::sagas::{Family, Refusal, Saga, SagaName, Then, released};
 
 impl Decisions {
     /// Children hear of the change in the same record. Their own children hear at the next Tick, so that a large family
@@ -35,7 +35,9 @@ impl Decisions {
         saga.find_pivots(self.rules, declared);
         saga.find_signals(self.rules, declared);
         let result = change(&mut saga);
+        released::reread(&mut saga, self.feature_level());
         saga.settle(self.rules, declared, self.sagas.now);
+        released::reread(&mut saga, self.feature_level());
         let counts = was_open && !(saga.terminated && self.rules.history_lost());
         let history = counts.then(|| saga.history(name, declared)).flatten();
         self.sagas.put(name, Some(saga));
@@ -54,7 +56,7 @@ impl Decisions {
     fn tell_children(&mut self, name: &SagaName) -> Option<()> {
         let saga = self.sagas.get(name)?;
         let untold = saga.untold();
-        let untold = untold.map(|(at, wish)| (at, saga.children[at].name.clone(), wish));
+        let untold = untold.map(|(at, wish)| (at, saga.family.children[at].name.clone(), wish));
         let mut answers = Vec::new();
         for (at, child, wish) in untold.collect::<Vec<_>>() {
             self.change_alone(&child, |child| child.hear_parent(wish));
@@ -63,7 +65,7 @@ impl Decisions {
         answers.first()?;
         self.change_alone(name, |saga| {
             for (at, wish, report) in answers {
-                saga.children[at].told = wish;
+                saga.family.children[at].told = wish;
                 report.into_iter().for_each(|one| saga.hear_child(at, one));
             }
         })
@@ -71,10 +73,15 @@ impl Decisions {
 
     fn tell_parent(&mut self, name: &SagaName) -> Option<()> {
         let child = self.sagas.get(name)?;
-        let (parent, report) = (child.parent.as_ref()?.name.clone(), child.report()?);
+        let (parent, report) = (child.family.parent.as_ref()?.name.clone(), child.report()?);
         self.change_saga(&parent, |parent| {
             // A name can be used again when its saga is forgotten.
-            if let Some(at) = parent.children.iter().rposition(|one| one.name == *name) {
+            if let Some(at) = parent
+                .family
+                .children
+                .iter()
+                .rposition(|one| one.name == *name)
+            {
                 parent.hear_child(at, report);
             }
         })
@@ -109,7 +116,10 @@ impl Decisions {
         let txn = Some(txn).filter(|_| !self.rules.child_before_commit());
         for (child, input) in &mut then.children {
             let saga = Saga {
-                parent: parent.clone(),
+                family: Family {
+                    parent: parent.clone(),
+                    children: Vec::new(),
+                },
                 seed,
                 ..self.new_saga(std::mem::take(input), txn)
             };

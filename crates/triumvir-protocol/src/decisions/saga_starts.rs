@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::Decisions;
 use super::sagas::Applied;
-use crate::sagas::{Binding, Refusal, Release, SCHEDULES_MAX, Saga, SagaName, Schedule, Signal};
+use crate::sagas::{
+    Binding, CurrentStep, Refusal, Release, SCHEDULES_MAX, Saga, SagaName, Schedule, Signal,
+};
 use crate::{AbortReason, TxnId};
 
 impl Decisions {
@@ -53,7 +55,7 @@ impl Decisions {
             input,
             started: self.sagas.now,
             starting: txn.map(|txn| Binding { txn, committed }),
-            due: self.sagas.now,
+            step: CurrentStep::new(self.sagas.now),
             ..Saga::default()
         }
     }
@@ -129,7 +131,7 @@ impl Decisions {
             .cloned()
             .unwrap_or_default()
         {
-            self.change_saga(&name, |saga| saga.queue_signals(txn));
+            self.change_saga(&name, |saga| saga.mailbox.queue_signals(txn));
         }
     }
 
@@ -144,7 +146,10 @@ impl Decisions {
             .unwrap_or_default()
         {
             self.change_saga(&name, |saga| {
-                let is_queued = saga.senders().any(|one| one.txn == txn && one.committed);
+                let is_queued = saga
+                    .mailbox
+                    .senders()
+                    .any(|one| one.txn == txn && one.committed);
                 if !may_arrive || has_ended && is_queued {
                     saga.end_signals(rules, txn, may_arrive);
                 }

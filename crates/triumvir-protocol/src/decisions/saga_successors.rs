@@ -38,7 +38,7 @@ impl Decisions {
         input: Arc<str>,
     ) -> Applied {
         let old = self.sagas.get(name);
-        if old.is_some_and(|old| old.late_senders().next().is_some()) {
+        if old.is_some_and(|old| old.mailbox.late_senders().next().is_some()) {
             return Err(Refusal::Undecided);
         }
         let mut saga = self.successor(old, input, signal.txn.map(|bound| bound.txn));
@@ -50,12 +50,12 @@ impl Decisions {
     /// Starts the successor for the signals that the saga `name` has left in its queue, if that is due.
     pub(super) fn carry_over(&mut self, name: &SagaName) -> Option<()> {
         let old = self.sagas.get(name).filter(|old| old.owes_successor())?;
-        let mut left: Vec<_> = old.left_over().cloned().collect();
+        let mut left: Vec<_> = old.mailbox.left_over().cloned().collect();
         // So a saga that ends without taking a signal does not start successors for ever.
         let mut saga = self.successor(Some(old), left.first_mut()?.start.take()?, None);
         for signal in left.into_iter().filter(|_| !self.rules.left_signal_lost()) {
-            saga.remember_signal(signal.id);
-            saga.inbox.push(signal);
+            saga.mailbox.remember_signal(signal.id);
+            saga.mailbox.inbox.push(signal);
         }
         self.sagas.succeed(self.rules, name, saga);
         Some(())
@@ -65,8 +65,9 @@ impl Decisions {
     fn successor(&self, old: Option<&Saga>, input: Arc<str>, txn: Option<TxnId>) -> Saga {
         let mut saga = self.new_saga(input, txn);
         if let Some(old) = old.filter(|_| !self.rules.successor_forgets_signals()) {
-            let repeats = old.inbox.iter().filter(|one| one.txn.is_some());
-            (saga.seen, saga.inbox) = (old.had().collect(), repeats.cloned().collect());
+            let repeats = old.mailbox.inbox.iter().filter(|one| one.txn.is_some());
+            (saga.mailbox.seen, saga.mailbox.inbox) =
+                (old.had().collect(), repeats.cloned().collect());
         }
         saga
     }

@@ -161,7 +161,10 @@ impl Decisions {
         let mut work = 0;
         for name in due {
             // A parent may tell all its children.
-            work += 1 + self.sagas.get(&name).map_or(0, |saga| saga.children.len());
+            work += 1 + self
+                .sagas
+                .get(&name)
+                .map_or(0, |saga| saga.family.children.len());
             self.change_saga(&name, |_| ());
             self.carry_over(&name);
             if work >= TICK_MAX {

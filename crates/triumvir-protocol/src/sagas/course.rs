@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::family::Waited;
 use super::{
-    Attempt, Binding, Claimant, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal, Saga, Skip,
-    Step, StepKind, TOOK_EFFECT, Then,
+    Attempt, Binding, Claimant, CurrentStep, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal,
+    Saga, Skip, Step, StepKind, Stuck, Then,
 };
 use crate::{Rules, TxnId};
 
@@ -17,8 +17,8 @@ impl Saga {
 
     /// Does all that needs no worker.
     pub(crate) fn settle(&mut self, rules: Rules, declared: &Declared, now: u64) {
-        if self.retry_at.is_some_and(|at| at <= now) {
-            (self.retry_at, self.due) = (None, now);
+        if self.step.retry_at.is_some_and(|at| at <= now) {
+            (self.step.retry_at, self.step.due) = (None, now);
         }
         while self.ended.is_none() && self.binding().is_none() && self.advance(rules, declared, now)
         {
@@ -28,15 +28,16 @@ impl Saga {
     /// Makes one change, and returns whether another may follow.
     fn advance(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
         self.find_compensation(rules, declared);
-        if self.stuck.is_some() {
-            let may_turn = match self.is_halted() {
-                true => !self.is_past_pivot(),
-                false => self.stuck == self.given_up && self.may_give_up(rules, declared),
+        if let Some(stuck) = &self.stuck {
+            let may_turn = match stuck {
+                Stuck::Loop(_) => !self.is_past_pivot(),
+                Stuck::GivenUp(_) | Stuck::LateChild(_) => self.may_give_up(rules, declared),
+                Stuck::Damaged(_) => false,
             };
             if self.cause.is_none() || !may_turn {
                 return false;
             }
-            (self.stuck, self.retry_at) = (None, None);
+            (self.stuck, self.step.retry_at) = (None, None);
         }
         if self.turn(rules, declared, now) {
             return true;
@@ -46,22 +47,23 @@ impl Saga {
             return !self.awaits_children();
         }
         let Some(step) = self.current().cloned() else {
-            if (self.back || self.plan.is_some()) && self.may_end(rules) {
+            if (self.path.back || self.plan.is_some()) && self.may_end(rules) {
                 self.sort_left_over(declared);
                 self.end(now);
             }
             return false;
         };
         if let Some(why) = self.overrun(rules) {
-            self.stuck = Some(why.into());
+            self.stuck = Some(Stuck::Loop(why.into()));
             return false;
         }
         if self.key_expires().is_some_and(|at| at <= now) && !rules.call_for_ever() {
-            self.stuck =
-                Some("the call has had no answer for 12 hours, and its key may expire".into());
+            self.stuck = Some(Stuck::Damaged(
+                "the call has had no answer for 12 hours, and its key may expire".into(),
+            ));
         }
-        if self.sleeps() && self.wake.is_some_and(|at| at <= now) {
-            (self.wake, self.due) = (None, now);
+        if self.sleeps() && self.step.wake.is_some_and(|at| at <= now) {
+            (self.step.wake, self.step.due) = (None, now);
         }
         step.kind == StepKind::Wait && self.end_wait(rules, step, now)
     }
@@ -73,18 +75,21 @@ impl Saga {
         } else if self.time_limit().is_some_and(|limit| limit <= now) {
             self.cause = Some(Self::TOO_LATE.into());
         }
-        let turns = self.cause.is_some() && !self.back;
-        let needs_no_answer =
-            || self.is_at(StepKind::Local) || self.postponed && self.may_give_up(rules, declared);
-        if turns && self.called.is_some() && self.given_up.is_none() && needs_no_answer() {
-            (self.given_up, self.retry_at, self.wake) = (self.cause.clone(), None, None);
+        let turns = self.cause.is_some() && !self.path.back;
+        let needs_no_answer = || {
+            self.is_at(StepKind::Local) || self.step.postponed && self.may_give_up(rules, declared)
+        };
+        if turns && self.step.called.is_some() && self.step.given_up.is_none() && needs_no_answer()
+        {
+            (self.step.given_up, self.step.retry_at, self.step.wake) =
+                (self.cause.clone(), None, None);
         }
         if self.give_up(rules, declared, now) {
             return true;
         }
-        if turns && (self.called.is_none() || rules.undo_during_call()) {
-            self.back = true;
-            self.enter(now);
+        if turns && (self.step.called.is_none() || rules.undo_during_call()) {
+            self.path.back = true;
+            self.step = CurrentStep::new(now);
             return true;
         }
         false
@@ -99,7 +104,7 @@ impl Saga {
         let (signal, mark) = self.take_signal(&wait).unzip();
         let is_signalled = signal.is_some();
         let waited = match signal.or_else(|| wait.otherwise.clone().filter(|_| has_run_out)) {
-            _ if wait.joins => self.join(rules, &wait, has_run_out),
+            _ if wait.joins => self.family.join(rules, &wait, has_run_out),
             Some(value) => Waited::Result(value),
             None if has_run_out => Waited::Refused(format!("no signal {} came in time", wait.name)),
             None => Waited::NotYet,
@@ -113,23 +118,27 @@ impl Saga {
                     .for_each(|mark| self.hear(rules, mark));
             }
             Waited::Refused(why) => self.refuse(rules, None, &why, now),
-            Waited::Stuck(why) => {
-                self.stuck = Some(why.into());
-                self.given_up.clone_from(&self.stuck);
+            Waited::Stuck(stuck) => {
+                self.step.given_up = Some(stuck.why().clone());
+                self.stuck = Some(stuck);
             }
         }
         if is_signalled {
-            self.run = 0;
+            self.path.run = 0;
         }
         true
     }
 
     /// On the way back, passes the steps for which neither the plan nor any worker has a compensation.
     fn find_compensation(&mut self, rules: Rules, declared: &Declared) {
-        if let Some(next) = self.next.take_if(|_| self.back && rules.undo_by_list()) {
-            self.at = next;
+        if let Some(next) = self
+            .path
+            .next
+            .take_if(|_| self.path.back && rules.undo_by_list())
+        {
+            self.path.at = next;
         }
-        while let Some(step) = self.current().filter(|step| self.back && !step.undo) {
+        while let Some(step) = self.current().filter(|step| self.path.back && !step.undo) {
             match declared.compensated(rules, step) {
                 Some(own) if !rules.late_undo_ignored() => self.redefine(Step {
                     kind: own.kind,
@@ -137,14 +146,14 @@ impl Saga {
                     ..step.clone()
                 }),
                 _ if self.awaits_children() => return,
-                _ => (self.at, self.progress) = (self.at - 1, None),
+                _ => (self.path.at, self.step.progress) = (self.path.at - 1, None),
             }
         }
     }
 
     /// Takes over the pivots that were declared after it got its plan.
     pub(crate) fn find_pivots(&mut self, rules: Rules, declared: &Declared) {
-        let is_open = !self.back && self.ended.is_none() && !rules.late_pivot_ignored();
+        let is_open = !self.path.back && self.ended.is_none() && !rules.late_pivot_ignored();
         let Some(plan) = self.plan.as_mut().filter(|_| is_open) else {
             return;
         };
@@ -158,21 +167,14 @@ impl Saga {
 
     /// Replaces the current step.
     fn redefine(&mut self, step: Step) {
-        if let (Some(at), Some(plan)) = (self.position(), &mut self.plan) {
+        if let (Some(at), Some(plan)) = (self.path.position(), &mut self.plan) {
             Arc::make_mut(plan).steps[at] = step;
         }
     }
 
     fn end(&mut self, now: u64) {
-        (self.ended, self.retry_at) = (Some(now), None);
+        (self.ended, self.step.retry_at) = (Some(now), None);
         self.trim_failed();
-    }
-
-    /// Another step is the current one.
-    fn enter(&mut self, now: u64) {
-        (self.failures, self.error, self.retry_at, self.called) = (0, None, None, None);
-        (self.began, self.lapses, self.quiet, self.given_up) = (None, 0, None, None);
-        (self.wake, self.postponed, self.progress, self.due) = (None, false, None, now);
     }
 
     pub(super) fn note(
@@ -182,20 +184,20 @@ impl Saga {
         result: Option<Arc<str>>,
         now: u64,
     ) {
-        self.moves.reserve_exact(1);
-        self.moves.push(Move {
-            step: self.position().unwrap_or_default(),
-            repeats: self.current_repeats(),
+        self.path.moves.reserve_exact(1);
+        self.path.moves.push(Move {
+            step: self.path.position().unwrap_or_default(),
+            repeats: self.path.current_repeats(),
             kind,
             at: now,
             txn,
-            failures: self.failures,
+            failures: self.step.failures,
             result,
             skipped: false,
             worker: None,
             heard: self.heard(),
         });
-        self.enter(now);
+        self.step = CurrentStep::new(now);
     }
 
     /// The current step or compensation is done.
@@ -206,9 +208,9 @@ impl Saga {
         (result, then): (Arc<str>, &Then),
         now: u64,
     ) {
-        if self.back {
+        if self.path.back {
             self.note(MoveKind::Undone, txn, None, now);
-            self.at -= 1;
+            self.path.at -= 1;
         } else {
             let result = Some(result).filter(|value| **value != *NO_VALUE);
             self.count_run(now);
@@ -218,26 +220,31 @@ impl Saga {
     }
 
     pub(super) fn refuse(&mut self, rules: Rules, txn: Option<TxnId>, why: &str, now: u64) {
-        if !self.back && !self.is_past_pivot() {
+        if !self.path.back && !self.is_past_pivot() {
             self.cause.get_or_insert_with(|| why.into());
             self.note(MoveKind::Refused, txn, None, now);
-            self.back = true;
+            self.path.back = true;
         } else if rules.never_stuck() {
             self.finish(rules, txn, (NO_VALUE.into(), &Then::default()), now);
         } else {
-            let what = if self.back {
+            let what = if self.path.back {
                 "the compensation was refused"
             } else {
                 "refused after the pivot"
             };
             self.stuck
-                .get_or_insert_with(|| format!("{what}: {why}").into());
+                .get_or_insert_with(|| Stuck::Damaged(format!("{what}: {why}").into()));
         }
     }
 
     /// Names `worker` in the move that its attempt `txn` has made, if there is one.
     pub(crate) fn credit(&mut self, txn: TxnId, worker: Option<Arc<str>>) {
-        if let Some(last) = self.moves.last_mut().filter(|last| last.txn == Some(txn)) {
+        if let Some(last) = self
+            .path
+            .moves
+            .last_mut()
+            .filter(|last| last.txn == Some(txn))
+        {
             last.worker = worker;
         }
     }
@@ -260,7 +267,9 @@ impl Saga {
                     return false;
                 }
                 if !keeps_signals || rules.unheard_signal_lost() {
-                    self.signals.retain(|(wait, _)| plan.wait(wait).is_some());
+                    self.mailbox
+                        .signals
+                        .retain(|(wait, _)| plan.wait(wait).is_some());
                 }
                 self.plan = Some(declared.complete(rules, plan));
                 self.find_signals(rules, declared);
@@ -298,24 +307,29 @@ impl Saga {
             return;
         }
         if task.kind.acts_alone() {
-            self.called.get_or_insert(now);
+            self.step.called.get_or_insert(now);
         }
         if let Some(by) = &mut by {
-            self.began.get_or_insert(now);
+            self.step.began.get_or_insert(now);
             // Code that blocks its worker's renewals gets its time in the end.
-            let lapses = if rules.fixed_lease() { 0 } else { self.lapses };
+            let lapses = if rules.fixed_lease() {
+                0
+            } else {
+                self.step.lapses
+            };
             let growth = 2 * lapses.saturating_sub(1).min(8);
             by.lease = by.lease.map(|lease| lease << growth);
         }
         let doublings = if rules.fixed_timeout() {
             0
         } else {
-            self.failures.min(TIMEOUT_DOUBLINGS)
+            self.step.failures.min(TIMEOUT_DOUBLINGS)
         };
-        self.postponed = false;
+        self.step.postponed = false;
         self.attempt = Some(Box::new(Attempt {
             then: Then::default(),
             beat: None,
+            progress_number: 0,
             binding: Binding {
                 txn,
                 committed: false,
@@ -328,7 +342,7 @@ impl Saga {
     }
 
     pub(crate) fn cancel(&mut self, rules: Rules) -> Result<(), Refusal> {
-        if self.ended.is_some() && !self.back {
+        if self.ended.is_some() && !self.path.back {
             return Err(Refusal::Ended);
         }
         if self.is_past_pivot() && !rules.undo_after_pivot() {
@@ -341,22 +355,23 @@ impl Saga {
     pub(crate) fn retry(&mut self, rules: Rules, now: u64) {
         // The lost cluster may have handed the call out.
         let may_be_called = std::mem::take(&mut self.restored)
-            && self.wake.is_none_or(|at| at <= now)
+            && self.step.wake.is_none_or(|at| at <= now)
             && self
                 .current()
                 .is_some_and(|step| step.kind.acts_alone() || step.kind == StepKind::Elsewhere);
         if self.stuck.take().is_some() {
-            (self.began, self.given_up, self.run) = (None, None, 0);
+            (self.step.began, self.step.given_up, self.path.run) = (None, None, 0);
             if self.is_at(StepKind::Local) {
-                self.called = self.called.or(may_be_called.then_some(self.started));
-            } else if may_be_called || self.called.is_some() {
-                self.called = self.wake.max(Some(now));
+                self.step.called = self.step.called.or(may_be_called.then_some(self.started));
+            } else if may_be_called || self.step.called.is_some() {
+                self.step.called = self.step.wake.max(Some(now));
             }
         }
-        self.wake.take_if(|_| rules.retry_wakes());
+        self.step.wake.take_if(|_| rules.retry_wakes());
         // Before its first attempt, a compensation waits for the call that was given up.
-        let waits = self.back && self.failures == 0 && !rules.retry_before_quiet();
-        (self.retry_at, self.due) = (self.quiet.filter(|at| waits && *at > now), now);
+        let waits = self.path.back && self.step.failures == 0 && !rules.retry_before_quiet();
+        (self.step.retry_at, self.step.due) =
+            (self.step.quiet.filter(|at| waits && *at > now), now);
     }
 
     /// Drops the attempt that is out. The caller aborts it.
@@ -372,9 +387,10 @@ impl Saga {
     }
 
     pub(crate) fn skip(&mut self, rules: Rules, skip: Skip, now: u64) -> Result<(), Refusal> {
-        let is_visit = self.current_repeats() == skip.repeats || rules.skip_any_visit();
+        let is_visit = self.path.current_repeats() == skip.repeats || rules.skip_any_visit();
         let is_current = |step: &Step| {
-            step.name == skip.step && self.back == skip.undo && is_visit || rules.skip_any_step()
+            step.name == skip.step && self.path.back == skip.undo && is_visit
+                || rules.skip_any_step()
         };
         if !self.current().is_some_and(is_current) {
             return self
@@ -388,21 +404,19 @@ impl Saga {
             goto: skip.goto,
             ..Then::default()
         };
-        let has_effect = self
-            .stuck
-            .as_ref()
-            .is_some_and(|why| why.ends_with(TOOK_EFFECT));
         let is_checked = !skip.force && !self.restored && !rules.skip_beside_attempt();
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
             _ if is_checked && self.has_stray_attempt(now) => return Err(Refusal::StrayAttempt),
             Some(result) if !self.has_room_for_result(&result) => return Err(Refusal::TooLarge),
             Some(result) => self.finish(rules, None, (result, &then), now),
-            None if self.back || self.is_past_pivot() => return Err(Refusal::NoWayBack),
-            None if has_effect => return Err(Refusal::TookEffect),
+            None if self.path.back || self.is_past_pivot() => return Err(Refusal::NoWayBack),
+            None if self.step.took_effect && !rules.effect_forgotten() => {
+                return Err(Refusal::TookEffect);
+            }
             None => self.refuse(rules, None, &skip.because, now),
         }
-        if let Some(last) = self.moves.last_mut() {
+        if let Some(last) = self.path.moves.last_mut() {
             last.skipped = true;
         }
         if !self.restored {
@@ -418,6 +432,7 @@ impl Saga {
             (Some(_), false) => MoveKind::Done,
         };
         let skipped = self
+            .path
             .moves
             .iter()
             .filter(|one| one.skipped && one.kind == kind && one.repeats == skip.repeats);

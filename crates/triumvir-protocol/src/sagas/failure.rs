@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Declared, MoveKind, Release, Saga, StepKind};
+use super::{Declared, MoveKind, Release, Saga, StepKind, Stuck, released};
 use crate::{Record, Rules, TxnId};
 
 /// The pause after a first failure, and the longest one, unless a policy says otherwise.
@@ -86,9 +86,9 @@ impl Saga {
         }
         self.failed.reserve_exact(1);
         self.failed.push(FailedAttempt {
-            step: self.position().unwrap_or_default(),
-            undo: self.back,
-            number: self.failures.saturating_add(1),
+            step: self.path.position().unwrap_or_default(),
+            undo: self.path.back,
+            number: self.step.failures.saturating_add(1),
             txn: attempt.binding.txn,
             worker: by.worker.clone(),
             began: attempt.began,
@@ -119,6 +119,7 @@ impl Saga {
         let (attempt, why) = (self.attempt.take(), &Arc::<str>::from(how.why()));
         let by = attempt.as_ref().and_then(|attempt| attempt.by.as_ref());
         let policy = by.map(|by| by.policy).unwrap_or_default();
+        self.step.took_effect |= released::means_took_effect(how);
         match how {
             Release::Refused(_) => return self.refuse(rules, Some(txn), why, now),
             Release::Later(after, progress) => {
@@ -132,31 +133,44 @@ impl Saga {
                     .as_ref()
                     .filter(|_| by.is_some())
                     .map(|one| one.until);
-                self.quiet = self.quiet.max(until.filter(|until| *until <= now));
+                self.step.quiet = self.step.quiet.max(until.filter(|until| *until <= now));
             }
             Release::Lapsed(_) => {
-                self.lapses = self.lapses.saturating_add(1);
-                self.quiet = self.quiet.max(attempt.map(|attempt| attempt.until));
+                self.step.lapses = self.step.lapses.saturating_add(1);
+                self.step.quiet = self.step.quiet.max(attempt.map(|attempt| attempt.until));
             }
             Release::Stuck(_) if rules.never_stuck() => {}
-            Release::Stuck(_) => _ = self.stuck.get_or_insert_with(|| why.clone()),
-            Release::Fatal(_) => {
-                self.stuck.get_or_insert_with(|| why.clone());
-                // If even the attempt that was to close a local step fails like this, a cancel cannot help.
-                self.given_up = self.given_up.is_none().then(|| why.clone());
+            Release::Stuck(_) => _ = self.stuck.get_or_insert(Stuck::Damaged(why.clone())),
+            Release::Fatal(_) => self.fail_for_good(why.clone()),
+            Release::TookEffect(_) => {
+                self.step.took_effect = true;
+                self.fail_for_good(released::took_effect(why));
             }
         }
-        let next = now.saturating_add(policy.pause(self.failures));
-        self.retry_at = Some(next);
-        self.failures = self.failures.saturating_add(1);
-        self.error = Some((txn, why.clone()));
-        let since_first = next.saturating_sub(self.began.unwrap_or(now));
-        let goes_on = !self.back && self.stuck.is_none() && self.given_up.is_none();
-        if goes_on && policy.is_spent(self.failures, since_first) {
-            let (step, number) = (self.current().map_or("", |step| &step.name), self.failures);
+        let next = now.saturating_add(policy.pause(self.step.failures));
+        self.step.retry_at = Some(next);
+        self.step.failures = self.step.failures.saturating_add(1);
+        self.step.error = Some((txn, why.clone()));
+        let since_first = next.saturating_sub(self.step.began.unwrap_or(now));
+        let goes_on = !self.path.back && self.stuck.is_none() && self.step.given_up.is_none();
+        if goes_on && policy.is_spent(self.step.failures, since_first) {
+            let (step, number) = (
+                self.current().map_or("", |step| &step.name),
+                self.step.failures,
+            );
             let why = format!("{step} was given up after attempt {number}: {why}");
-            (self.given_up, self.retry_at) = (Some(Record::cut(&why).into()), None);
+            (self.step.given_up, self.step.retry_at) = (Some(Record::cut(&why).into()), None);
         }
+    }
+
+    fn fail_for_good(&mut self, why: Arc<str>) {
+        // If even the attempt that was to close a local step fails like this, a cancel cannot help.
+        let (stuck, given_up) = match self.step.given_up {
+            None => (Stuck::GivenUp(why.clone()), Some(why)),
+            Some(_) => (Stuck::Damaged(why), None),
+        };
+        self.stuck.get_or_insert(stuck);
+        self.step.given_up = given_up;
     }
 
     /// Whether an attempt that was taken back can still take effect, because its worker may only be paused.
@@ -166,29 +180,32 @@ impl Saga {
             Some(StepKind::Local) => MARKER_AGE_MAX,
             _ => return false,
         };
-        self.quiet.is_some_and(|at| now < at.saturating_add(lasts))
+        self.step
+            .quiet
+            .is_some_and(|at| now < at.saturating_add(lasts))
     }
 
     /// Whether the saga can be undone without an answer of the current step.
     pub(super) fn may_give_up(&self, rules: Rules, declared: &Declared) -> bool {
         let is_last = self
+            .path
             .position()
             .is_some_and(|at| at + 1 == self.steps().len());
         let may_be_final = self.current().is_some_and(|step| {
             let has_undo = step.undo || declared.compensated(rules, step).is_some();
             step.kind == StepKind::Call && (step.pivot || is_last && !has_undo)
         });
-        !self.back && !self.is_past_pivot() && (!may_be_final || rules.pivot_given_up())
+        !self.path.back && !self.is_past_pivot() && (!may_be_final || rules.pivot_given_up())
     }
 
     /// Acts on the wish to give up the current step. Returns whether the saga has moved.
     pub(super) fn give_up(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
-        let Some(why) = self.given_up.clone() else {
+        let Some(why) = self.step.given_up.clone() else {
             return false;
         };
-        let txn = self.error.as_ref().map(|(txn, _)| *txn);
+        let txn = self.step.error.as_ref().map(|(txn, _)| *txn);
         if !self.may_give_up(rules, declared) {
-            self.stuck = Some(why);
+            self.stuck = Some(Stuck::GivenUp(why));
             return false;
         }
         if self.is_at(StepKind::Local) && !rules.local_given_up_unasked() {
@@ -201,18 +218,20 @@ impl Saga {
         }
         // A worker that has lost its lease may only be paused, and still make the call.
         let quiet = self
+            .step
             .quiet
             .filter(|at| *at > now && !rules.undo_before_quiet());
         self.cause.get_or_insert(why);
         // It may be all that tells the compensation what to undo.
         let progress = self
+            .step
             .progress
             .take()
             .filter(|_| !rules.given_up_progress_lost());
         self.note(MoveKind::GivenUp, txn, None, now);
-        self.progress = progress;
-        (self.at, self.back, self.retry_at) = (self.at + 1, true, quiet);
-        self.quiet = quiet;
+        self.step.progress = progress;
+        (self.path.at, self.path.back, self.step.retry_at) = (self.path.at + 1, true, quiet);
+        self.step.quiet = quiet;
         true
     }
 }

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{DATA_MAX, NO_VALUE, Refusal, Saga, SagaName, SagaState, Step};
+use super::released::LATE_CHILD;
+use super::{DATA_MAX, NO_VALUE, Refusal, Saga, SagaName, SagaState, Step, Stuck};
 use crate::{Record, Rules};
 
 /// How many children a saga keeps. After a pivot, it drops those that have ended and that no join needs.
 pub const CHILDREN_MAX: usize = 1000;
 /// How many ancestors a saga may have.
 const DEPTH_MAX: u32 = 8;
-
-/// Ends the reason for which a parent is stuck at a join.
-const LATE_CHILD: &str = "is late, and cannot be undone because it has passed its pivot. The join goes on when that child ends";
 
 /// What a child knows of its parent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -81,7 +79,7 @@ pub(super) enum Waited {
     NotYet,
     Result(Arc<str>),
     Refused(String),
-    Stuck(String),
+    Stuck(Stuck),
 }
 
 impl Child {
@@ -93,8 +91,17 @@ impl Child {
     }
 }
 
-impl Saga {
-    fn wish(&self) -> Wish {
+/// A saga's parent and children.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Family {
+    /// The saga that has started it as a child.
+    pub parent: Option<Parent>,
+    /// In the order of their starts.
+    pub children: Vec<Child>,
+}
+
+impl Family {
+    pub(super) fn wish(&self) -> Wish {
         self.parent.as_ref().map_or(Wish::Free, |one| one.wish)
     }
 
@@ -102,160 +109,9 @@ impl Saga {
         self.wish() == Wish::Undo
     }
 
-    /// Whether nothing will undo it any more, not even its parent.
-    pub(super) fn is_final(&self) -> bool {
-        self.is_past_marked_pivot() || self.is_through() && self.wish() == Wish::Free
-    }
-
-    /// Whether it may end, now that it has no step left.
-    pub(super) fn may_end(&self, rules: Rules) -> bool {
-        (self.back || self.is_final() || rules.child_ends_early()) && self.untold().next().is_none()
-    }
-
-    /// What it would tell its parent, if it has one.
-    pub(crate) fn report(&self) -> Option<Report> {
-        self.parent.as_ref()?;
-        let last = self.visits().next_back().and_then(|one| one.result.clone());
-        let result = Some(last.unwrap_or_else(|| NO_VALUE.into()));
-        Some(match self.state() {
-            SagaState::Done => (ChildState::Done, result),
-            SagaState::Undone => (ChildState::Undone, self.cause.clone()),
-            SagaState::Terminated => (ChildState::Terminated, None),
-            SagaState::Waiting | SagaState::Stuck if self.is_through() => {
-                (ChildState::Finished, result)
-            }
-            _ if self.is_recalled() && self.is_past_marked_pivot() => (ChildState::PastPivot, None),
-            _ => (ChildState::Running, None),
-        })
-    }
-
-    /// Its parent has a new wish.
-    pub(crate) fn hear_parent(&mut self, wish: Wish) {
-        if let Some(parent) = &mut self.parent {
-            parent.wish = wish;
-            if wish == Wish::Undo {
-                let why = format!("its parent {} has undone it", parent.name);
-                self.cause.get_or_insert_with(|| why.into());
-            }
-        }
-    }
-
-    /// The child at this place in `children` reports.
-    pub(crate) fn hear_child(&mut self, at: usize, (state, value): Report) {
-        self.children[at].value = None;
-        // A restore quotes the earlier reason in its own.
-        let is_late =
-            |why: &Arc<str>| why.ends_with(LATE_CHILD) && self.given_up.as_ref() == Some(why);
-        if self.stuck.as_ref().is_some_and(is_late) {
-            (self.stuck, self.given_up) = (None, None);
-        }
-        let is_wanted = !self.children[at].joined && self.has_join() && self.ended.is_none();
-        let fits = |value: &Arc<str>| {
-            let results = self
-                .children
-                .iter()
-                .filter(|one| one.state != ChildState::Undone);
-            let bytes = results.filter_map(|one| one.value.as_deref()).map(str::len);
-            state == ChildState::Undone || bytes.sum::<usize>() + value.len() <= DATA_MAX
-        };
-        let value = value.filter(|value| is_wanted && fits(value));
-        (self.children[at].state, self.children[at].value) = (state, value);
-    }
-
-    /// The places of the children that do not know its wish yet.
-    pub(crate) fn untold(&self) -> impl Iterator<Item = (usize, Wish)> {
-        let lets_go = !self.children.is_empty() && (self.terminated || self.is_final());
-        let all = self.children.iter().enumerate();
-        all.filter_map(move |(at, child)| {
-            let wish = match (child.recalled, lets_go) {
-                (true, _) => Wish::Undo,
-                (false, true) => Wish::Free,
-                (false, false) => Wish::Hold,
-            };
-            (child.is_open() && child.told != wish).then_some((at, wish))
-        })
-    }
-
-    /// A step elsewhere may turn out to be one.
-    fn has_join(&self) -> bool {
-        let may_join = |step: &Step| step.joins || step.kind == super::StepKind::Elsewhere;
-        self.steps().iter().any(may_join)
-    }
-
-    /// Which children it keeps when it starts more.
-    fn keeps(&self) -> impl Fn(&Child) -> bool + use<> {
-        let (keeps_all, has_join) = (!self.is_past_marked_pivot(), self.has_join());
-        move |child| keeps_all || child.is_open() || has_join && !child.joined
-    }
-
-    /// What `count` more children would know of it.
-    pub(crate) fn as_parent(&self, name: &SagaName, count: usize) -> Result<Parent, Refusal> {
-        let depth = self.parent.as_ref().map_or(0, |one| one.depth) + 1;
-        let keeps = self.keeps();
-        let kept = self.children.iter().filter(|one| keeps(one)).count();
-        if depth > DEPTH_MAX || kept + count > CHILDREN_MAX {
-            return Err(Refusal::TooManyChildren);
-        }
-        let (name, wish) = (name.clone(), Wish::Hold);
-        Ok(Parent { name, depth, wish })
-    }
-
-    /// This visit has started these children.
-    pub(super) fn adopt(&mut self, step: usize, repeats: u32, new: &[(SagaName, Arc<str>)]) {
-        if self.steps().get(step).is_some_and(|step| step.joins) {
-            for child in &mut self.children {
-                (child.joined, child.value) = (true, None);
-            }
-        }
-        if !new.is_empty() {
-            let keeps = self.keeps();
-            self.children.retain(keeps);
-        }
-        self.children.extend(new.iter().map(|(name, _)| Child {
-            name: name.clone(),
-            step,
-            repeats,
-            state: ChildState::Running,
-            value: None,
-            joined: false,
-            recalled: false,
-            told: Wish::Hold,
-        }));
-    }
-
     pub(super) fn children_bytes(&self) -> usize {
         let bytes = |one: &Child| one.name.0.len() + one.value.as_deref().map_or(0, str::len);
         self.children.iter().map(bytes).sum()
-    }
-
-    /// Tells the children that the visit which is compensated next has started, and that are not undone.
-    fn owes(&self) -> impl Fn(&Child) -> bool + use<> {
-        let visit = self.undoing().map(|one| (one.step, one.repeats));
-        move |child| Some((child.step, child.repeats)) == visit && child.state != ChildState::Undone
-    }
-
-    /// Whether its next compensation must wait for children.
-    pub(super) fn awaits_children(&self) -> bool {
-        !self.children.is_empty() && self.children.iter().any(self.owes())
-    }
-
-    /// Asks those children to undo themselves. It is stuck when only such are left that cannot.
-    pub(super) fn recall_children(&mut self, rules: Rules) {
-        let (owes, mut waits, mut lost) = (self.owes(), false, None);
-        for child in self.children.iter_mut().filter(|one| owes(one)) {
-            child.recalled = true;
-            match child.state {
-                _ if rules.children_not_undone() => child.state = ChildState::Undone,
-                ChildState::Running | ChildState::Finished => waits = true,
-                ChildState::PastPivot if rules.pivot_unreported() => waits = true,
-                _ if rules.lost_child_ignored() => child.state = ChildState::Undone,
-                ChildState::Terminated => lost = Some((&child.name, "it was terminated")),
-                _ => lost = Some((&child.name, "it has passed its pivot")),
-            }
-        }
-        if let Some((name, why)) = lost.filter(|_| !waits) {
-            self.stuck = Some(format!("its child {name} cannot be undone: {why}").into());
-        }
     }
 
     /// Whether the current join has run out, and waits for the late children to be undone.
@@ -271,7 +127,9 @@ impl Saga {
             let name = &child.name;
             match (child.state, &join.otherwise) {
                 (ChildState::Terminated, _) => {
-                    return Waited::Stuck(format!("its child {name} was terminated"));
+                    return Waited::Stuck(Stuck::GivenUp(
+                        format!("its child {name} was terminated").into(),
+                    ));
                 }
                 (ChildState::Undone, None) => {
                     let why = child.value.as_deref().unwrap_or_default();
@@ -296,11 +154,178 @@ impl Saga {
         match (runs_on, results.into_iter().collect::<Option<Vec<_>>>()) {
             _ if is_late => Waited::Refused(format!("{} did not end in time", join.name)),
             _ if waits => Waited::NotYet,
-            (Some(name), _) => Waited::Stuck(format!("its child {name} {LATE_CHILD}")),
+            (Some(name), _) => Waited::Stuck(Stuck::LateChild(
+                format!("its child {name} {LATE_CHILD}").into(),
+            )),
             (None, Some(results)) => Waited::Result(format!("[{}]", results.join(",")).into()),
-            (None, None) => {
-                Waited::Stuck("the results of its children have more than 16 KiB".into())
+            (None, None) => Waited::Stuck(Stuck::GivenUp(
+                "the results of its children have more than 16 KiB".into(),
+            )),
+        }
+    }
+}
+
+impl Saga {
+    /// Whether nothing will undo it any more, not even its parent.
+    pub(super) fn is_final(&self) -> bool {
+        self.is_past_marked_pivot() || self.is_through() && self.family.wish() == Wish::Free
+    }
+
+    /// Whether it may end, now that it has no step left.
+    pub(super) fn may_end(&self, rules: Rules) -> bool {
+        (self.path.back || self.is_final() || rules.child_ends_early())
+            && self.untold().next().is_none()
+    }
+
+    /// What it would tell its parent, if it has one.
+    pub(crate) fn report(&self) -> Option<Report> {
+        self.family.parent.as_ref()?;
+        let last = self
+            .path
+            .visits()
+            .next_back()
+            .and_then(|one| one.result.clone());
+        let result = Some(last.unwrap_or_else(|| NO_VALUE.into()));
+        Some(match self.state() {
+            SagaState::Done => (ChildState::Done, result),
+            SagaState::Undone => (ChildState::Undone, self.cause.clone()),
+            SagaState::Terminated => (ChildState::Terminated, None),
+            SagaState::Waiting | SagaState::Stuck if self.is_through() => {
+                (ChildState::Finished, result)
             }
+            _ if self.family.is_recalled() && self.is_past_marked_pivot() => {
+                (ChildState::PastPivot, None)
+            }
+            _ => (ChildState::Running, None),
+        })
+    }
+
+    /// Its parent has a new wish.
+    pub(crate) fn hear_parent(&mut self, wish: Wish) {
+        if let Some(parent) = &mut self.family.parent {
+            parent.wish = wish;
+            if wish == Wish::Undo {
+                let why = format!("its parent {} has undone it", parent.name);
+                self.cause.get_or_insert_with(|| why.into());
+            }
+        }
+    }
+
+    /// The child at this place in `children` reports.
+    pub(crate) fn hear_child(&mut self, at: usize, (state, value): Report) {
+        self.family.children[at].value = None;
+        if matches!(self.stuck, Some(Stuck::LateChild(_))) {
+            (self.stuck, self.step.given_up) = (None, None);
+        }
+        let is_wanted = !self.family.children[at].joined && self.has_join() && self.ended.is_none();
+        let fits = |value: &Arc<str>| {
+            let results = self
+                .family
+                .children
+                .iter()
+                .filter(|one| one.state != ChildState::Undone);
+            let bytes = results.filter_map(|one| one.value.as_deref()).map(str::len);
+            state == ChildState::Undone || bytes.sum::<usize>() + value.len() <= DATA_MAX
+        };
+        let value = value.filter(|value| is_wanted && fits(value));
+        (
+            self.family.children[at].state,
+            self.family.children[at].value,
+        ) = (state, value);
+    }
+
+    /// The places of the children that do not know its wish yet.
+    pub(crate) fn untold(&self) -> impl Iterator<Item = (usize, Wish)> {
+        let lets_go = !self.family.children.is_empty() && (self.terminated || self.is_final());
+        let all = self.family.children.iter().enumerate();
+        all.filter_map(move |(at, child)| {
+            let wish = match (child.recalled, lets_go) {
+                (true, _) => Wish::Undo,
+                (false, true) => Wish::Free,
+                (false, false) => Wish::Hold,
+            };
+            (child.is_open() && child.told != wish).then_some((at, wish))
+        })
+    }
+
+    /// A step elsewhere may turn out to be one.
+    fn has_join(&self) -> bool {
+        let may_join = |step: &Step| step.joins || step.kind == super::StepKind::Elsewhere;
+        self.steps().iter().any(may_join)
+    }
+
+    /// Which children it keeps when it starts more.
+    fn keeps(&self) -> impl Fn(&Child) -> bool + use<> {
+        let (keeps_all, has_join) = (!self.is_past_marked_pivot(), self.has_join());
+        move |child| keeps_all || child.is_open() || has_join && !child.joined
+    }
+
+    /// What `count` more children would know of it.
+    pub(crate) fn as_parent(&self, name: &SagaName, count: usize) -> Result<Parent, Refusal> {
+        let depth = self.family.parent.as_ref().map_or(0, |one| one.depth) + 1;
+        let keeps = self.keeps();
+        let kept = self.family.children.iter().filter(|one| keeps(one)).count();
+        if depth > DEPTH_MAX || kept + count > CHILDREN_MAX {
+            return Err(Refusal::TooManyChildren);
+        }
+        let (name, wish) = (name.clone(), Wish::Hold);
+        Ok(Parent { name, depth, wish })
+    }
+
+    /// This visit has started these children.
+    pub(super) fn adopt(&mut self, step: usize, repeats: u32, new: &[(SagaName, Arc<str>)]) {
+        if self.steps().get(step).is_some_and(|step| step.joins) {
+            for child in &mut self.family.children {
+                (child.joined, child.value) = (true, None);
+            }
+        }
+        if !new.is_empty() {
+            let keeps = self.keeps();
+            self.family.children.retain(keeps);
+        }
+        self.family
+            .children
+            .extend(new.iter().map(|(name, _)| Child {
+                name: name.clone(),
+                step,
+                repeats,
+                state: ChildState::Running,
+                value: None,
+                joined: false,
+                recalled: false,
+                told: Wish::Hold,
+            }));
+    }
+
+    /// Tells the children that the visit which is compensated next has started, and that are not undone.
+    fn owes(&self) -> impl Fn(&Child) -> bool + use<> {
+        let visit = self.path.undoing().map(|one| (one.step, one.repeats));
+        move |child| Some((child.step, child.repeats)) == visit && child.state != ChildState::Undone
+    }
+
+    /// Whether its next compensation must wait for children.
+    pub(super) fn awaits_children(&self) -> bool {
+        !self.family.children.is_empty() && self.family.children.iter().any(self.owes())
+    }
+
+    /// Asks those children to undo themselves. It is stuck when only such are left that cannot.
+    pub(super) fn recall_children(&mut self, rules: Rules) {
+        let (owes, mut waits, mut lost) = (self.owes(), false, None);
+        for child in self.family.children.iter_mut().filter(|one| owes(one)) {
+            child.recalled = true;
+            match child.state {
+                _ if rules.children_not_undone() => child.state = ChildState::Undone,
+                ChildState::Running | ChildState::Finished => waits = true,
+                ChildState::PastPivot if rules.pivot_unreported() => waits = true,
+                _ if rules.lost_child_ignored() => child.state = ChildState::Undone,
+                ChildState::Terminated => lost = Some((&child.name, "it was terminated")),
+                _ => lost = Some((&child.name, "it has passed its pivot")),
+            }
+        }
+        if let Some((name, why)) = lost.filter(|_| !waits) {
+            self.stuck = Some(Stuck::Damaged(
+                format!("its child {name} cannot be undone: {why}").into(),
+            ));
         }
     }
 }

@@ -27,7 +27,7 @@ impl Saga {
         let results = self
             .results()
             .map(|(step, value)| format!(r#""{step}":{value}"#));
-        let last = &self.moves[self.moves.len().saturating_sub(EVENTS_MAX)..];
+        let last = &self.path.moves[self.path.moves.len().saturating_sub(EVENTS_MAX)..];
         let timeline = last.iter().filter_map(|one| self.event(one));
         let input = format!(
             concat!(
@@ -37,7 +37,7 @@ impl Saga {
             json(Some(&name.0)),
             state,
             json(self.cause.as_deref()),
-            json(self.parent.as_ref().map(|parent| &*parent.name.0)),
+            json(self.family.parent.as_ref().map(|parent| &*parent.name.0)),
             self.started,
             ended,
             self.input,

@@ -17,14 +17,14 @@ pub struct Heard {
 impl Saga {
     /// The idempotency key of the current step or compensation: the same for all its attempts, in every version.
     pub fn key(&self, name: &SagaName) -> u128 {
-        self.key_of(name, self.back)
+        self.key_of(name, self.path.back)
     }
 
     /// The key of the current step, or with `undo` that of its compensation.
     pub fn key_of(&self, name: &SagaName, undo: bool) -> u128 {
         let step = self.current().map_or("", |step| &step.name);
         let first = format!("{}/{step}/{undo}/{name}", self.origin());
-        match (self.heard(), self.current_repeats()) {
+        match (self.heard(), self.path.current_repeats()) {
             (None, 0) => hash(&first),
             (None, repeats) => hash(&format!("{repeats}#{first}")),
             (Some(Heard { mark, repeats }), _) => hash(&format!("{mark}!{repeats}#{first}")),
@@ -48,11 +48,14 @@ impl Saga {
 
     /// That of the current visit.
     pub(super) fn heard(&self) -> Option<Heard> {
-        if self.back {
-            return self.undoing()?.heard;
+        if self.path.back {
+            return self.path.undoing()?.heard;
         }
-        let mark = self.visits().next_back()?.heard?.mark;
-        let before = self.visits().rfind(|one| Some(one.step) == self.position());
+        let mark = self.path.visits().next_back()?.heard?.mark;
+        let before = self
+            .path
+            .visits()
+            .rfind(|one| Some(one.step) == self.path.position());
         let before = before
             .and_then(|one| one.heard)
             .filter(|one| one.mark == mark);
@@ -63,14 +66,17 @@ impl Saga {
     /// What stands for the signal `value` of the current plain wait. Its first one has nothing, so that an operator can
     /// send that again after a restore.
     pub(super) fn plain_mark(&self, value: &str) -> Option<u64> {
-        let (before, step) = (self.heard().map_or(0, |one| one.mark), self.position()?);
-        (self.repeats > 0)
-            .then(|| hash(&format!("{before}/{step}/{}/{value}", self.repeats)) as u64)
+        let (before, step) = (
+            self.heard().map_or(0, |one| one.mark),
+            self.path.position()?,
+        );
+        (self.path.repeats > 0)
+            .then(|| hash(&format!("{before}/{step}/{}/{value}", self.path.repeats)) as u64)
     }
 
     /// The wait that has just ended has taken the signal for which `mark` stands.
     pub(super) fn hear(&mut self, rules: Rules, mark: u64) {
-        let wait = self.moves.last_mut();
+        let wait = self.path.moves.last_mut();
         if let Some(wait) = wait.filter(|_| !rules.keys_ignore_signals()) {
             let mark = mark
                 ^ u64::from(if rules.keys_by_visit() {

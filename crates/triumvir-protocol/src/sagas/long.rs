@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Declared, Policy, Refusal, Saga, StepKind};
+use super::{Declared, Policy, Progress, Refusal, Saga, StepKind};
 use crate::Rules;
 
 /// A worker drops heartbeats for so long after one that it has sent, or for a quarter of its timeout. These count, too.
@@ -13,7 +13,7 @@ impl Saga {
     pub(crate) fn beat(
         &mut self,
         rules: Rules,
-        progress: Option<Arc<str>>,
+        progress: Option<Progress>,
         now: u64,
     ) -> Result<(), Refusal> {
         let is_call = self.is_at(StepKind::Call);
@@ -27,15 +27,14 @@ impl Saga {
             .beat
             .get_or_insert(first + DROPPED_FOR.min(first / 4));
         attempt.until = attempt.until.max(now.saturating_add(time));
-        self.called = Some(now);
-        self.note_progress(rules, progress);
-        Ok(())
-    }
-
-    fn note_progress(&mut self, rules: Rules, progress: Option<Arc<str>>) {
-        if progress.is_some() && !rules.progress_lost() {
-            self.progress = progress;
+        self.step.called = Some(now);
+        if let Some(Progress { value, number }) = progress
+            && (number == 0 || number > attempt.progress_number || rules.progress_goes_back())
+        {
+            attempt.progress_number = attempt.progress_number.max(number);
+            self.step.note_progress(rules, Some(value));
         }
+        Ok(())
     }
 
     /// The attempt has asked for another one at `wake`.
@@ -46,19 +45,19 @@ impl Saga {
         progress: Option<Arc<str>>,
         wake: u64,
     ) {
-        self.note_progress(rules, progress);
-        (self.failures, self.error, self.postponed) = (0, None, true);
+        self.step.note_progress(rules, progress);
+        (self.step.failures, self.step.error, self.step.postponed) = (0, None, true);
         if self.is_at(StepKind::Call) {
-            self.called = Some(wake).filter(|_| !rules.later_is_nothing());
+            self.step.called = Some(wake).filter(|_| !rules.later_is_nothing());
         }
-        let since_first = wake.saturating_sub(self.began.unwrap_or(wake));
+        let since_first = wake.saturating_sub(self.step.began.unwrap_or(wake));
         let is_spent = policy.deadline.is_some_and(|most| since_first > most);
-        if is_spent && !self.back && self.given_up.is_none() {
+        if is_spent && !self.path.back && self.step.given_up.is_none() {
             let step = self.current().map_or("", |step| &step.name);
-            self.given_up =
+            self.step.given_up =
                 Some(format!("{step} was given up: it was not ready by its deadline").into());
         } else {
-            self.wake = Some(wake);
+            self.step.wake = Some(wake);
         }
     }
 

@@ -7,6 +7,7 @@
 //! JSON texts that the core does not read.
 
 mod course;
+mod current;
 mod declared;
 mod failure;
 mod family;
@@ -16,9 +17,12 @@ mod long;
 mod path;
 mod plan;
 mod record;
+#[doc(hidden)]
+pub mod released;
 mod saga;
 mod schedule;
 mod signals;
+mod stuck;
 mod table;
 
 pub use declared::Declared;
@@ -30,11 +34,14 @@ pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
 pub use table::{Counts, Kind, Sagas, Tombstone};
 #[doc(hidden)]
 pub use {
-    family::{CHILDREN_MAX, Child, ChildState, Parent, Wish},
+    current::CurrentStep,
+    family::{CHILDREN_MAX, Child, ChildState, Family, Parent, Wish},
     keys::Heard,
-    path::{Goto, PATH_MAX, RUN_MAX, TOOK_EFFECT, Then, Wake},
+    path::{Goto, PATH_MAX, Path, RUN_MAX, Then, Wake},
+    record::Progress,
     schedule::{SCHEDULES_MAX, Schedule},
-    signals::{QUEUED_MAX, Signal},
+    signals::{Mailbox, QUEUED_MAX, Signal},
+    stuck::Stuck,
     table::{Parking, Shelf},
 };
 

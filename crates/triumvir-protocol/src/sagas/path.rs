@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::released::{RESTLESS, TOO_LONG};
 use super::{DATA_MAX, Move, MoveKind, NO_VALUE, Refusal, Saga, SagaName, StepKind};
 use crate::Rules;
 
@@ -13,12 +14,6 @@ const PATH_BYTES_MAX: usize = 1 << 20;
 pub const RUN_MAX: u32 = 10_000;
 /// A visit that lasts so long is a rest.
 const REST: u64 = 1000;
-
-const TOO_LONG: &str = "it has done 1,000 steps, or has 1 MiB of results, and has not passed a pivot: mark one, or use children";
-const RESTLESS: &str = "it has repeated 10,000 steps in a row without a pause of a second or a signal: its loop may have no end";
-
-/// Ends the reason for which a saga is stuck, if the choice of a call or a local step was refused.
-pub const TOOK_EFFECT: &str = ". The step itself has taken effect";
 
 /// What a step says about the rest of its saga.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -49,7 +44,24 @@ pub enum Wake {
     After(u64),
 }
 
-impl Saga {
+/// The visits of a saga, and its place among them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Path {
+    /// How many of the visits in `moves` are not undone.
+    pub at: usize,
+    /// Whether it is being undone.
+    pub back: bool,
+    /// What has happened, oldest first: at most two moves for each visit of a step.
+    pub moves: Vec<Move>,
+    /// The position of the step that is done next. `None` while it has followed its list: that is then `at`.
+    pub next: Option<usize>,
+    /// How often it has done that step before.
+    pub repeats: u32,
+    /// How many visits in a row were repeats without a rest.
+    pub run: u32,
+}
+
+impl Path {
     /// The steps that have happened, or may have, oldest first. The first `at` are not undone.
     pub(super) fn visits(&self) -> impl DoubleEndedIterator<Item = &Move> {
         let all = self.moves.iter();
@@ -80,33 +92,44 @@ impl Saga {
         }
     }
 
+    /// The bytes of the results of the visits that were repeats.
+    pub(super) fn repeated_bytes(&self) -> usize {
+        let repeats = self.moves.iter().filter(|one| one.repeats > 0);
+        repeats
+            .filter_map(|one| one.result.as_deref())
+            .map(str::len)
+            .sum()
+    }
+}
+
+impl Saga {
     /// When it came to the current step.
     pub(super) fn entered(&self) -> u64 {
-        self.moves.last().map_or(self.started, |last| last.at)
+        self.path.moves.last().map_or(self.started, |last| last.at)
     }
 
     /// Whether it has done its last step.
     #[doc(hidden)]
     pub fn is_through(&self) -> bool {
-        !self.back && self.plan.is_some() && self.position() == Some(self.steps().len())
+        !self.path.back && self.plan.is_some() && self.path.position() == Some(self.steps().len())
     }
 
     pub(super) fn is_past_marked_pivot(&self) -> bool {
         let is_pivot = |one: &Move| self.steps().get(one.step).is_some_and(|step| step.pivot);
-        !self.back && self.visits().any(is_pivot)
+        !self.path.back && self.path.visits().any(is_pivot)
     }
 
     /// Whether its current step has code, and must not begin yet.
     pub(super) fn sleeps(&self) -> bool {
-        self.wake.is_some() && !self.is_at(StepKind::Wait) && !self.is_at(StepKind::Elsewhere)
+        self.step.wake.is_some() && !self.is_at(StepKind::Wait) && !self.is_at(StepKind::Elsewhere)
     }
 
     /// The latest result of each step that was done, by name. A compensation gets those of the time after its visit.
     pub fn results(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut latest: Vec<Option<&Move>> = vec![None; self.steps().len()];
-        for (number, one) in self.visits().enumerate() {
+        for (number, one) in self.path.visits().enumerate() {
             if let Some(slot) = latest.get_mut(one.step)
-                && (number < self.at || slot.is_none())
+                && (number < self.path.at || slot.is_none())
             {
                 *slot = Some(one);
             }
@@ -127,15 +150,6 @@ impl Saga {
             .filter(|(_, value)| *value != NO_VALUE);
         let freed = earlier.map_or(0, |(_, value)| value.len());
         value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX + freed
-    }
-
-    /// The bytes of the results of the visits that were repeats.
-    pub(super) fn repeated_bytes(&self) -> usize {
-        let repeats = self.moves.iter().filter(|one| one.repeats > 0);
-        repeats
-            .filter_map(|one| one.result.as_deref())
-            .map(str::len)
-            .sum()
     }
 
     fn target(&self, goto: &Goto) -> Option<usize> {
@@ -160,9 +174,10 @@ impl Saga {
     /// What counts in place of the `then` of the attempt that is out. A compensation chooses nothing. A local step that is
     /// closed for a cancel reports what its marker holds, and a wrong choice there must not stop the cancel.
     pub(crate) fn substitute(&self, then: &Then) -> Option<Then> {
-        let closes = self.given_up.is_some() && self.cause.is_some() && *then != Then::default();
+        let closes =
+            self.step.given_up.is_some() && self.cause.is_some() && *then != Then::default();
         match self.current()? {
-            _ if self.back => Some(Then::default()),
+            _ if self.path.back => Some(Then::default()),
             step if closes && !step.pivot => Some(Then {
                 goto: Some(Goto::Step(step.name.clone())),
                 ..Then::default()
@@ -173,29 +188,33 @@ impl Saga {
 
     /// The current step is done, and the saga comes to the one that follows.
     pub(super) fn go_on(&mut self, rules: Rules, then: &Then, now: u64) {
-        let (Some(done), repeats) = (self.position(), self.repeats) else {
+        let (Some(done), repeats) = (self.path.position(), self.path.repeats) else {
             return;
         };
         let chosen = then.goto.as_ref().and_then(|goto| self.target(goto));
-        self.next = chosen.or(self.next.map(|_| done + 1));
-        self.at += 1;
+        self.path.next = chosen.or(self.path.next.map(|_| done + 1));
+        self.path.at += 1;
         self.adopt(done, repeats, &then.children);
         if repeats > 0 && (self.is_past_marked_pivot() || rules.path_dropped_early()) {
-            self.moves
+            self.path
+                .moves
                 .retain(|one| one.step != done || one.repeats == repeats);
-            self.at = self.visits().count();
+            self.path.at = self.path.visits().count();
         }
-        let before = self.visits().rfind(|one| Some(one.step) == self.position());
+        let before = self
+            .path
+            .visits()
+            .rfind(|one| Some(one.step) == self.path.position());
         let before = before.filter(|_| !rules.visit_unnumbered());
-        self.repeats = before.map_or(0, |one| one.repeats.saturating_add(1));
+        self.path.repeats = before.map_or(0, |one| one.repeats.saturating_add(1));
         let Some(step) = self.current().cloned() else {
             return;
         };
-        if self.repeats > 0 && step.is_plain_wait() && !rules.old_signal_counts() {
-            self.signals.retain(|(wait, _)| *wait != step.name);
+        if self.path.repeats > 0 && step.is_plain_wait() && !rules.old_signal_counts() {
+            self.mailbox.signals.retain(|(wait, _)| *wait != step.name);
         }
         let wake = then.wake.filter(|_| !rules.timer_ignored());
-        self.wake = wake.map(|wake| match wake {
+        self.step.wake = wake.map(|wake| match wake {
             Wake::At(at) => at,
             Wake::After(time) => now.saturating_add(time),
         });
@@ -203,23 +222,18 @@ impl Saga {
 
     /// Counts the current visit, which ends now.
     pub(super) fn count_run(&mut self, now: u64) {
-        let has_rested = self.repeats == 0 || now.saturating_sub(self.entered()) >= REST;
-        self.run = if has_rested { 0 } else { self.run + 1 };
+        let has_rested = self.path.repeats == 0 || now.saturating_sub(self.entered()) >= REST;
+        self.path.run = if has_rested { 0 } else { self.path.run + 1 };
     }
 
     /// Why its loop must not go on.
     pub(super) fn overrun(&self, rules: Rules) -> Option<&'static str> {
-        if self.back || self.next.is_none() || self.is_through() || rules.endless_loop() {
+        if self.path.back || self.path.next.is_none() || self.is_through() || rules.endless_loop() {
             return None;
         }
-        let is_long = (self.at >= PATH_MAX || self.repeated_bytes() > PATH_BYTES_MAX)
+        let is_long = (self.path.at >= PATH_MAX || self.path.repeated_bytes() > PATH_BYTES_MAX)
             && !self.is_past_marked_pivot();
-        let restless = (self.run >= RUN_MAX).then_some(RESTLESS);
+        let restless = (self.path.run >= RUN_MAX).then_some(RESTLESS);
         is_long.then_some(TOO_LONG).or(restless)
-    }
-
-    /// Whether it is stuck only because of its loop.
-    pub(super) fn is_halted(&self) -> bool {
-        matches!(self.stuck.as_deref(), Some(TOO_LONG | RESTLESS))
     }
 }

@@ -92,7 +92,7 @@ pub enum SagaRecord {
         start: Option<Arc<str>>,
     },
     /// The call that is this attempt is alive, and may have made progress.
-    Heartbeat(TxnId, Option<Arc<str>>),
+    Heartbeat(TxnId, Option<Progress>),
     /// Sets or removes a schedule.
     Schedule(SagaName, Option<Schedule>),
     /// The next time of a schedule has come, or is not known.
@@ -106,6 +106,15 @@ pub enum SagaRecord {
         /// The time after it.
         next: u64,
     },
+}
+
+/// What a heartbeat leaves for the next attempt.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Progress {
+    /// The JSON text.
+    pub value: Arc<str>,
+    /// Its place among the heartbeats of its attempt, from 1. It is 0 if it is not known, and below feature level 11.
+    pub number: u64,
 }
 
 /// Who gets an attempt, and on what terms.
@@ -141,6 +150,9 @@ pub enum Release {
     Stuck(Arc<str>),
     /// A retry cannot help. The saga is stuck, but a cancel gives the step up. Since feature level 8.
     Fatal(Arc<str>),
+    /// Like `Fatal`, but the call or local step has done its work, so it must not count as refused. Since feature level 11.
+    #[doc(hidden)]
+    TookEffect(Arc<str>),
     /// Like an error, but the worker has not renewed its lease, and may still be at work. Since feature level 8.
     Lapsed(Arc<str>),
     /// It is no failure: the step wants another attempt after this time, perhaps with a progress. Since feature level 9.
@@ -155,6 +167,7 @@ impl Release {
             | Self::Error(why)
             | Self::Stuck(why)
             | Self::Fatal(why)
+            | Self::TookEffect(why)
             | Self::Lapsed(why) => why,
             Self::Later(..) => "the step has asked for a later attempt",
         }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{
-    CALL_RETRIED_FOR, Child, Claimant, DATA_MAX, FailedAttempt, Heard, NO_VALUE, Parent, Plan,
-    Signal, Step, StepKind, Task, Then, Tombstone,
+    CALL_RETRIED_FOR, Claimant, CurrentStep, DATA_MAX, FailedAttempt, Family, Heard, Mailbox,
+    NO_VALUE, Path, Plan, Step, StepKind, Stuck, Task, Then, Tombstone,
 };
 use crate::{Digest, TxnId};
 
@@ -37,66 +37,32 @@ pub struct Saga {
     pub starting: Option<Binding>,
     /// `None` until the first claim.
     pub plan: Option<Arc<Plan>>,
-    /// How many of the visits in `moves` are not undone.
-    pub at: usize,
-    /// Whether it is being undone.
-    pub back: bool,
-    /// What has happened, oldest first: at most two moves for each visit of a step.
-    pub moves: Vec<Move>,
-    /// The first signal for each plain wait.
-    pub signals: Vec<(Arc<str>, Arc<str>)>,
+    /// Where it has been, and where it goes.
+    #[doc(hidden)]
+    pub path: Path,
+    /// How the attempts at its current step have gone.
+    #[doc(hidden)]
+    pub step: CurrentStep,
+    /// Its signals.
+    #[doc(hidden)]
+    pub mailbox: Mailbox,
+    /// Its parent and children.
+    #[doc(hidden)]
+    pub family: Family,
     /// The attempt that is out.
     pub attempt: Option<Box<Attempt>>,
-    /// How many attempts at the current step have failed.
-    pub failures: u32,
-    /// The last of them, and its error.
-    pub error: Option<(TxnId, Arc<str>)>,
-    /// After a failure: when the step is due again.
-    pub retry_at: Option<u64>,
-    /// Since when the current step has been due.
-    pub due: u64,
-    /// When the current call or local step was first handed out.
-    pub called: Option<u64>,
-    /// From when the deadline of the current step counts.
-    pub began: Option<u64>,
-    /// How many attempts at the current step have lost their lease.
-    pub lapses: u32,
-    /// When the time of the last attempt is over that has lost its lease, or was overdue.
-    pub quiet: Option<u64>,
-    /// Why the current step is not to be retried.
-    pub given_up: Option<Arc<str>>,
     /// Some of its failed attempts, at all steps, oldest first.
     pub failed: Vec<FailedAttempt>,
     /// Why it is undone, or will be.
     pub cause: Option<Arc<str>>,
     /// Why it needs an operator.
-    pub stuck: Option<Arc<str>>,
+    pub stuck: Option<Stuck>,
     /// It is stuck because the cluster was restored, and may be several steps behind.
     pub restored: bool,
     /// When it ended.
     pub ended: Option<u64>,
     /// An operator has ended it where it was.
     pub terminated: bool,
-    /// The position of the step that is done next. `None` while it has followed its list: that is then `at`.
-    pub next: Option<usize>,
-    /// How often it has done that step before.
-    pub repeats: u32,
-    /// How many visits in a row were repeats without a rest.
-    pub run: u32,
-    /// When the current wait runs out, or another step begins, if a step has said so.
-    pub wake: Option<u64>,
-    /// The last attempt has asked for a later one.
-    pub postponed: bool,
-    /// What an attempt at the current visit has left for the next.
-    pub progress: Option<Arc<str>>,
-    /// The signals that queue or wait for their transaction, oldest first.
-    pub inbox: Vec<Signal>,
-    /// The ids of the last signals, oldest first.
-    pub seen: Vec<u64>,
-    /// The saga that has started it as a child.
-    pub parent: Option<Parent>,
-    /// In the order of their starts.
-    pub children: Vec<Child>,
     /// The end of another saga has started it, so its own end starts none.
     pub is_history: bool,
     /// While it is starting: the ended saga whose name it takes.
@@ -131,6 +97,9 @@ pub struct Attempt {
     pub then: Then,
     /// The time that each heartbeat gives it, if one has come.
     pub beat: Option<u64>,
+    /// The highest number of a progress in its heartbeats.
+    #[doc(hidden)]
+    pub progress_number: u64,
 }
 
 /// The end of a step or of a compensation.
@@ -202,14 +171,10 @@ impl Saga {
             Self {
                 terminated: true, ..
             } => SagaState::Terminated,
-            Self {
-                ended: Some(_),
-                back: true,
-                ..
-            } => SagaState::Undone,
+            Self { ended: Some(_), .. } if self.path.back => SagaState::Undone,
             Self { ended: Some(_), .. } => SagaState::Done,
             Self { stuck: Some(_), .. } => SagaState::Stuck,
-            Self { back: true, .. } => SagaState::Undoing,
+            _ if self.path.back => SagaState::Undoing,
             _ if self.is_at(StepKind::Wait) || self.sleeps() || self.is_through() => {
                 SagaState::Waiting
             }
@@ -224,7 +189,7 @@ impl Saga {
 
     /// The step that is done or undone next.
     pub fn current(&self) -> Option<&Step> {
-        self.steps().get(self.position()?)
+        self.steps().get(self.path.position()?)
     }
 
     /// Whether the current step is of this kind.
@@ -234,7 +199,7 @@ impl Saga {
 
     /// Whether it can no longer be undone, unless it is a child. The last step is a pivot, too.
     pub fn is_past_pivot(&self) -> bool {
-        self.is_through() && !self.is_recalled() || self.is_past_marked_pivot()
+        self.is_through() && !self.family.is_recalled() || self.is_past_marked_pivot()
     }
 
     /// Whether it may still need the step `name`, or the compensation in its plan.
@@ -251,8 +216,13 @@ impl Saga {
             .enumerate()
             .filter(|(_, step)| *step.name == *name);
         named.any(|(at, step)| {
-            let has_run = self.visits().take(self.at).any(|one| one.step == at);
-            let may_come = !self.back && !self.is_through() && (self.next.is_some() || !has_run);
+            let has_run = self
+                .path
+                .visits()
+                .take(self.path.at)
+                .any(|one| one.step == at);
+            let may_come =
+                !self.path.back && !self.is_through() && (self.path.next.is_some() || !has_run);
             may_come || has_run && has_undo(step) && !self.is_final()
         })
     }
@@ -267,16 +237,16 @@ impl Saga {
     /// operator can skip steps.
     pub fn need(&self) -> Option<Option<Task>> {
         match self.state() {
-            SagaState::Running | SagaState::Stuck if self.plan.is_none() && !self.back => {
+            SagaState::Running | SagaState::Stuck if self.plan.is_none() && !self.path.back => {
                 Some(None)
             }
             SagaState::Running | SagaState::Undoing
                 if self.attempt.is_none()
-                    && self.retry_at.is_none()
+                    && self.step.retry_at.is_none()
                     && !self.sleeps()
                     && !self.awaits_children() =>
             {
-                Some(Some(self.current()?.task(self.back)))
+                Some(Some(self.current()?.task(self.path.back)))
             }
             _ => None,
         }
@@ -290,11 +260,11 @@ impl Saga {
         if self.ended.is_some() || self.stuck.is_some() || self.binding().is_some() {
             return None;
         }
-        let (call, wake) = (self.key_expires(), self.wake.filter(|_| self.sleeps()));
+        let (call, wake) = (self.key_expires(), self.step.wake.filter(|_| self.sleeps()));
         let wait = self
             .wait_until()
-            .filter(|_| !self.has_recalled_late_ones() && !self.awaits_sender());
-        [self.retry_at, call, self.time_limit(), wait, wake]
+            .filter(|_| !self.family.has_recalled_late_ones() && !self.awaits_sender());
+        [self.step.retry_at, call, self.time_limit(), wait, wake]
             .into_iter()
             .flatten()
             .min()
@@ -302,7 +272,7 @@ impl Saga {
 
     /// When the provider of the current call may forget its key. A marker stays for as long as it is needed.
     pub(super) fn key_expires(&self) -> Option<u64> {
-        let called = self.called.filter(|_| !self.is_at(StepKind::Local))?;
+        let called = self.step.called.filter(|_| !self.is_at(StepKind::Local))?;
         Some(called.saturating_add(CALL_RETRIED_FOR))
     }
 
@@ -311,13 +281,13 @@ impl Saga {
         match self.restored {
             _ if self.ended.is_some() => None,
             true => Some(self.started),
-            false => self.called.filter(|_| self.is_at(StepKind::Local)),
+            false => self.step.called.filter(|_| self.is_at(StepKind::Local)),
         }
     }
 
     /// The signals that came before its plan, and for which that has no wait.
     pub fn unheard(&self) -> impl Iterator<Item = &Arc<str>> {
-        let names = self.signals.iter().map(|(wait, _)| wait);
+        let names = self.mailbox.signals.iter().map(|(wait, _)| wait);
         names.filter(|wait| {
             self.plan
                 .as_ref()
@@ -335,12 +305,16 @@ impl Saga {
     pub fn wait_until(&self) -> Option<u64> {
         let wait = self.current().filter(|step| step.kind == StepKind::Wait)?;
         let own = wait.within.map(|time| self.entered().saturating_add(time));
-        self.wake.or(own)
+        self.step.wake.or(own)
     }
 
     /// The signal for the wait `name`.
     pub fn signal(&self, name: &str) -> Option<&Arc<str>> {
-        let found = self.signals.iter().find(|(wait, _)| **wait == *name);
+        let found = self
+            .mailbox
+            .signals
+            .iter()
+            .find(|(wait, _)| **wait == *name);
         found.map(|(_, value)| value)
     }
 
@@ -350,7 +324,7 @@ impl Saga {
             .results()
             .filter(|(step, _)| self.signal(step).is_none());
         let results = results.map(|(_, value)| value);
-        let signals = self.signals.iter().map(|(_, value)| &**value);
+        let signals = self.mailbox.signals.iter().map(|(_, value)| &**value);
         let pending = self
             .attempt
             .iter()
@@ -361,11 +335,11 @@ impl Saga {
 
     /// The same, and the bytes that have limits of their own.
     pub(super) fn held_bytes(&self) -> usize {
-        let progress = self.progress.as_deref().map_or(0, str::len);
+        let progress = self.step.progress.as_deref().map_or(0, str::len);
         self.data_bytes()
-            + self.repeated_bytes()
-            + self.inbox_bytes()
-            + self.children_bytes()
+            + self.path.repeated_bytes()
+            + self.mailbox.inbox_bytes()
+            + self.family.children_bytes()
             + progress
     }
 
@@ -387,7 +361,8 @@ impl Saga {
 
     /// Whether the current compensation is that of a call which was given up.
     pub fn undoes_unknown(&self) -> bool {
-        self.undoing()
+        self.path
+            .undoing()
             .is_some_and(|one| one.kind == MoveKind::GivenUp)
     }
 }

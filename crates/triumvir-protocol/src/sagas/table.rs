@@ -45,6 +45,9 @@ pub struct Sagas {
     schedules: BTreeMap<SagaName, Schedule>,
     /// The sagas that are only on disk. Of the indexes, only the numbers of each kind and `failed_bytes` include them.
     parked: Parked,
+    /// Whether no saga is forgotten for its age. That is not in the log, so only a test server, which is alone, may set it.
+    #[doc(hidden)]
+    pub keeps_ended: bool,
 }
 
 /// The sagas of one kind. It is dropped with the last whole one.
@@ -296,7 +299,7 @@ impl Sagas {
         let kind = self.kinds.entry(name.kind().into()).or_default();
         update(&mut kind.states, saga.state(), |count| change(count, 1));
         if saga.ended.is_none() {
-            let is_failing = saga.failures >= Kind::FAILING && saga.stuck.is_none();
+            let is_failing = saga.step.failures >= Kind::FAILING && saga.stuck.is_none();
             change(&mut kind.failing, is_failing.into());
             change(&mut kind.unheard, saga.unheard().next().is_some().into());
             change(&mut self.open_bytes, saga.held_bytes());
@@ -308,8 +311,8 @@ impl Sagas {
         if let Some(need) = saga.need() {
             // A retry queues behind what has waited meanwhile, so that failing sagas cannot keep all workers busy.
             // The same holds for a loop.
-            let since = if saga.failures > 0 || saga.repeats > 0 || saga.postponed {
-                saga.due
+            let since = if saga.step.failures > 0 || saga.path.repeats > 0 || saga.step.postponed {
+                saga.step.due
             } else {
                 saga.started
             };
@@ -320,7 +323,7 @@ impl Sagas {
         if let Some(step) = saga.attempt.as_ref().and_then(|_| saga.current()) {
             update(&mut kind.busy, step.name.clone(), |count| change(count, 1));
         }
-        for sender in saga.senders() {
+        for sender in saga.mailbox.senders() {
             update(&mut self.signalled, sender.txn, |names| {
                 toggle(names, name.clone(), add)
             });

@@ -49,7 +49,7 @@ fn a_loop_that_is_too_long_is_stuck_and_can_be_cancelled() {
         log.commit_with(go_to("a", None));
     }
     assert_eq!(
-        (log.saga().state(), log.saga().at),
+        (log.saga().state(), log.saga().path.at),
         (SagaState::Stuck, PATH_MAX)
     );
     log.apply(SagaRecord::Retry(name(0)));
@@ -73,7 +73,7 @@ fn the_results_of_earlier_visits_refuse_no_step() {
     }
     let saga = log.saga();
     assert_eq!(
-        (saga.state(), saga.at, saga.failures),
+        (saga.state(), saga.path.at, saga.step.failures),
         (SagaState::Stuck, 66, 0)
     );
     log.apply(SagaRecord::Cancel(name(0)));
@@ -98,7 +98,10 @@ fn a_subscription_does_not_grow_and_is_charged_on_time() {
             then,
         });
         let saga = log.tick((week + 1) * WEEK - 1);
-        assert_eq!((saga.state(), saga.moves.len()), (SagaState::Waiting, 1));
+        assert_eq!(
+            (saga.state(), saga.path.moves.len()),
+            (SagaState::Waiting, 1)
+        );
     }
 }
 
@@ -134,7 +137,7 @@ fn a_call_that_is_alive_is_not_stuck_after_twelve_hours() {
         None,
     ));
     let saga = log.tick(log.now + WEEK);
-    assert_eq!((saga.state(), saga.failures), (SagaState::Running, 0));
+    assert_eq!((saga.state(), saga.step.failures), (SagaState::Running, 0));
 }
 
 #[test]
@@ -180,7 +183,7 @@ fn a_step_with_too_many_children_or_a_known_one_starts_none() {
         log.claim();
         log.commit_with(children(more));
         assert!(
-            log.saga().stuck.as_ref().unwrap().contains(why),
+            log.saga().stuck.as_ref().unwrap().why().contains(why),
             "{:?}",
             log.saga().stuck
         );

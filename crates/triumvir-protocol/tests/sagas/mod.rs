@@ -3,6 +3,7 @@
 mod limits;
 mod policies;
 mod random;
+mod sentences;
 mod shelf;
 mod stuck;
 mod times;

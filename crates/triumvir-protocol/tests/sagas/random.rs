@@ -96,7 +96,13 @@ impl Dice {
             }),
         };
         match self.rng.below(4) {
-            0 => SagaRecord::Heartbeat(txn, Some(value)),
+            0 => SagaRecord::Heartbeat(
+                txn,
+                Some(Progress {
+                    number: value.len() as u64 % 3,
+                    value,
+                }),
+            ),
             1 => SagaRecord::Release(txn, Release::Later(500, Some(value)), None),
             _ => SagaRecord::Send {
                 name,
@@ -137,7 +143,7 @@ impl Dice {
 
     fn claim(&mut self, name: SagaName) -> SagaRecord {
         let saga = self.state.sagas().get(&name);
-        let task = saga.and_then(|saga| Some(saga.current()?.task(saga.back)));
+        let task = saga.and_then(|saga| Some(saga.current()?.task(saga.path.back)));
         let offer = match (task.filter(|_| !self.rng.chance(8)), self.plan()) {
             (Some(task), mut plan) if task.kind == StepKind::Elsewhere => {
                 plan.steps.retain(|step| step.name == task.step);
@@ -341,10 +347,13 @@ fn can_go_on(state: &Decisions, saga: &Saga) -> bool {
         Some(bound) if bound.committed => state.outside().kept.contains_key(&bound.txn),
         Some(bound) => state.is_undecided(bound.txn) || state.open().contains_key(&bound.txn),
         None if matches!(saga.state(), SagaState::Running | SagaState::Undoing) => {
-            saga.need().is_some() || saga.timer().is_some() || saga.children.iter().any(is_open)
+            saga.need().is_some()
+                || saga.timer().is_some()
+                || saga.family.children.iter().any(is_open)
         }
         None if saga.is_through() && saga.ended.is_none() && saga.stuck.is_none() => {
             let parent = saga
+                .family
                 .parent
                 .as_ref()
                 .and_then(|one| state.sagas().get(&one.name));
@@ -373,18 +382,20 @@ fn run(seed: u64) -> BTreeSet<String> {
         for saga in table.all().values() {
             assert!(can_go_on(&dice.state, saga), "stranded: {saga:?}");
             let moves = saga
+                .path
                 .moves
                 .iter()
                 .map(|one| (one.step, one.repeats, one.kind == MoveKind::Undone));
             assert_eq!(
                 BTreeSet::from_iter(moves).len(),
-                saga.moves.len(),
+                saga.path.moves.len(),
                 "twice: {saga:?}"
             );
             reached.insert(format!("{:?}", saga.state()));
-            reached.extend((saga.repeats > 0).then(|| "loop".to_owned()));
+            reached.extend((saga.path.repeats > 0).then(|| "loop".to_owned()));
             reached.extend(
-                saga.children
+                saga.family
+                    .children
                     .iter()
                     .map(|child| format!("child {:?}", child.state)),
             );

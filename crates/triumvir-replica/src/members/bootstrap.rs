@@ -14,7 +14,7 @@ use triumvir_replication::{InitializeError, Member, ReplicatedLog};
 use triumvir_storage::{Database, Identity, Process};
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::versions::feature_level_max;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
 use crate::state::handle::Shared;
 use crate::{Config, ReplicaError};
@@ -100,9 +100,9 @@ pub(crate) async fn join(shared: &Shared) -> Result<(), ReplicaError> {
     }
 }
 
-async fn ask_to_join(shared: &Shared, address: &str) -> Result<(), Failure> {
+async fn ask_to_join(shared: &Shared, address: &str) -> Result<(), ApiError> {
     let unreachable = |error: &dyn std::fmt::Display| {
-        Failure::new(Code::Unreachable, format!("{address}: {error}"))
+        ApiError::new(Code::Unreachable, format!("{address}: {error}"))
     };
     let channel = shared.peer_channels.to(address);
     let channel = channel.map_err(|error| unreachable(&error))?;
@@ -116,7 +116,7 @@ async fn ask_to_join(shared: &Shared, address: &str) -> Result<(), Failure> {
     let mut client = ClusterClient::new(channel);
     match timeout(ANSWER_TIME, client.join(request)).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(status)) => Err(Failure::from_status(&status)),
+        Ok(Err(status)) => Err(ApiError::from_status(&status)),
         Err(_) => Err(unreachable(&"no answer in time")),
     }
 }

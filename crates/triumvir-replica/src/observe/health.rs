@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use triumvir_replication::{ReplicatedLog, Status};
 use triumvir_storage::Writer;
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 use crate::members::bootstrap;
 use crate::observe::metrics;
@@ -44,7 +44,7 @@ pub(crate) fn unready(shared: &Shared) -> Option<String> {
 
 /// Fails in an outage, which is a time without a leader that is too long for an election. It guards the calls that need no
 /// majority, but whose answer lets an application prepare more work. That work would keep its locks until the outage ends.
-pub(crate) async fn refuse_in_outage(shared: &Shared) -> Result<(), Failure> {
+pub(crate) async fn refuse_in_outage(shared: &Shared) -> Result<(), ApiError> {
     let is_over =
         |health: &Health| health.no_leader.is_none() || health.had_leader.elapsed() <= PATIENCE;
     let mut health = shared.health.subscribe();
@@ -52,7 +52,7 @@ pub(crate) async fn refuse_in_outage(shared: &Shared) -> Result<(), Failure> {
         return Ok(());
     }
     let why = health.borrow().no_leader.clone();
-    why.map_or(Ok(()), |why| Err(Failure::new(Code::NoLeader, why)))
+    why.map_or(Ok(()), |why| Err(ApiError::new(Code::NoLeader, why)))
 }
 
 /// Judges again and again, and publishes the result. Returns when the owner has ended.

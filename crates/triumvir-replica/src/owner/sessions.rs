@@ -17,7 +17,7 @@ use triumvir_protocol::{
     Coordinator, Decisions, Digest, Horizon, Incarnation, LogMark, ParticipantId, Registration,
     Request, TxnId,
 };
-use triumvir_wire::{Code, Failure, MemoryBudget, limits, v1};
+use triumvir_wire::{ApiError, Code, MemoryBudget, limits, v1};
 
 use self::copies::Copies;
 use self::journals::Journals;
@@ -331,7 +331,7 @@ impl Sessions {
         if let Some(session) = self.remove(participant) {
             tracing::info!(%participant, %code, why, "closed a session");
             let _ = session.frames.try_send(QueuedFrame {
-                frame: Err(Failure::new(code, why).into()),
+                frame: Err(ApiError::new(code, why).into()),
                 _charges: [self.memory.charge(0), session.backlog.charge(0)],
             });
             session.closed.cancel();

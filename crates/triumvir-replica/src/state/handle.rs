@@ -10,13 +10,14 @@ use triumvir_findings::Tracker;
 use triumvir_protocol::DiskId;
 use triumvir_replication::ReplicatedLog;
 use triumvir_transport::Credentials;
-use triumvir_wire::{Code, Failure, MemoryBudget};
+use triumvir_wire::{ApiError, Code, MemoryBudget, Reason};
 
 use crate::state::health::Health;
 use crate::state::input::{Input, OutcomeEvent};
 use crate::state::peer_addresses::Named;
 use crate::state::peer_channels::PeerChannels;
 use crate::state::start_counters::Starts;
+use crate::state::turns::Turns;
 use crate::state::view::View;
 use crate::time::clock::ClusterClock;
 use crate::{Config, Shutdown};
@@ -41,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) disk: DiskId,
     pub(crate) starts: Starts,
     pub(crate) named: Named,
+    pub(crate) turns: Turns,
     /// Whether the data folder held Raft's state when the process started.
     pub(crate) had_state: bool,
     pub(crate) inbox: mpsc::Sender<Input>,
@@ -100,7 +102,7 @@ impl Shared {
     }
 
     /// Waits until the cluster has the feature level that `what` need. `what` is a plural.
-    pub(crate) async fn await_level(&self, level: u32, what: &str) -> Result<(), Failure> {
+    pub(crate) async fn await_level(&self, level: u32, what: &str) -> Result<(), ApiError> {
         if self.view.borrow().feature_level >= level {
             return Ok(());
         }
@@ -113,7 +115,7 @@ impl Shared {
         let detail = format!(
             "{what} need feature level {level}: all replicas must be upgraded, and answer once"
         );
-        Err(Failure::new(Code::NoLeader, detail))
+        Err(ApiError::new(Code::NoLeader, detail).because(Reason::FEATURE_LEVEL))
     }
 
     /// Sends a request to the owner. `None` if the owner has ended or drops the request, which it does when

@@ -10,16 +10,16 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use triumvir_protocol::{
     AbortCause, AuditEntry, Decision, Digest, DiskId, Ended, Incarnation, LogMark, Message,
-    ParticipantId, Payload, Record, Register, RegistrationRefused, Reply, Submission, TxnId,
+    ParticipantId, Payload, Record, Register, RegistrationRefused, Reply, TxnId,
 };
 use triumvir_replication::ReplicatedLog;
 use triumvir_transport::Origin;
-use triumvir_wire::{Charge, Failure, v1};
+use triumvir_wire::{ApiError, Charge, v1};
 
+use crate::state::commit::Commit;
 use crate::state::copies::CopyCall;
 use crate::state::outside::OutsideCall;
 use crate::state::sagas::SagaCall;
-use crate::state::trace_parent::TraceParent;
 
 /// The answer to a client's call about one transaction.
 ///
@@ -40,6 +40,8 @@ pub(crate) enum Answered {
         cause: AbortCause,
         ended_otherwise: Parts,
     },
+    /// The request was refused before its participants were asked.
+    Refused(ApiError),
     /// Any other reply of the coordinator.
     Reply(Reply),
     /// The transaction has ended according to the applied log.
@@ -142,7 +144,7 @@ pub(crate) struct LostCall {
     pub(crate) by: Arc<str>,
     /// The action for the audit log.
     pub(crate) text: String,
-    pub(crate) reply: oneshot::Sender<Result<v1::LostResponse, Failure>>,
+    pub(crate) reply: oneshot::Sender<Result<v1::LostResponse, ApiError>>,
 }
 
 /// What the operator wants.
@@ -168,7 +170,7 @@ pub(crate) struct HoldCall {
     pub(crate) participants: Vec<String>,
     pub(crate) at_most: Duration,
     /// Answered when readers see every earlier commit.
-    pub(crate) reply: oneshot::Sender<Result<(), Failure>>,
+    pub(crate) reply: oneshot::Sender<Result<(), ApiError>>,
 }
 
 /// The participant that an operator wants to remove.
@@ -331,21 +333,6 @@ pub(crate) enum CommitPlace {
     Unknown,
 }
 
-/// A call to commit a transaction.
-#[derive(Debug)]
-pub(crate) struct CommitCall {
-    pub(crate) submission: Submission,
-    /// The id was drawn for this call, so no other work can be prepared under it.
-    pub(crate) own_id: bool,
-    /// The caller waits until the participants have applied the commit.
-    pub(crate) applied: bool,
-    /// The caller's span, if it is sampled.
-    pub(crate) trace: Option<TraceParent>,
-    /// The URI in the caller's certificate, if it names the participants that the caller may use.
-    pub(crate) client: Option<Arc<str>>,
-    pub(crate) reply: oneshot::Sender<Answered>,
-}
-
 /// One message to the owner.
 #[derive(Debug)]
 pub(crate) enum Input {
@@ -355,10 +342,10 @@ pub(crate) enum Input {
     Access {
         txn: TxnId,
         origin: Origin,
-        reply: oneshot::Sender<Result<Arc<()>, Failure>>,
+        reply: oneshot::Sender<Result<Arc<()>, ApiError>>,
     },
     /// A client wants to commit.
-    Commit(CommitCall),
+    Commit(Box<Commit>),
     /// A call about outside resources.
     Outside(Box<OutsideCall>),
     /// A call about sagas.

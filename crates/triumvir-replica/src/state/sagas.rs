@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Claimant, Release, SagaName, SagaRecord, Then};
-use triumvir_protocol::{Digest, TxnId};
+use triumvir_protocol::TxnId;
+use triumvir_protocol::sagas::{Claimant, Progress, Release, SagaName, SagaRecord};
 use triumvir_transport::Origin;
 use triumvir_wire::sagas::Worker;
-use triumvir_wire::{Failure, v1};
+use triumvir_wire::{ApiError, v1};
 
-use super::input::Answered;
-
-pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
+pub(crate) type Answer<T> = oneshot::Sender<Result<T, ApiError>>;
 
 /// One call. Its content is checked already.
 #[derive(Debug)]
@@ -31,7 +29,7 @@ pub(crate) enum SagaCall {
     Heartbeat(
         Arc<str>,
         TxnId,
-        Option<Arc<str>>,
+        Option<Progress>,
         Answer<v1::HeartbeatResponse>,
     ),
     /// With an operator's action, it first withdraws the plans whose workers are gone.
@@ -39,7 +37,7 @@ pub(crate) enum SagaCall {
     Claim(WorkerCall),
     /// The attempts of this kind. The answer has those that are lost.
     Renew(Arc<str>, Vec<TxnId>, Answer<Vec<TxnId>>),
-    Result(ResultCall),
+    AdvanceClock(ClockCall),
     /// Answered when the record is applied, whatever it has done.
     Release(ReleaseCall),
 }
@@ -84,17 +82,16 @@ pub(crate) struct WorkerCall {
     pub(crate) reply: Answer<v1::ClaimResponse>,
 }
 
-/// The first step of an attempt's commit.
+/// A test wants time to pass.
 #[derive(Debug)]
-pub(crate) struct ResultCall {
-    pub(crate) txn: TxnId,
-    /// `None` if the transaction has no parts.
-    pub(crate) digest: Option<Digest>,
-    pub(crate) value: Arc<str>,
-    pub(crate) then: Then,
-    pub(crate) origin: Origin,
-    /// `Ok(None)`: commit the parts now.
-    pub(crate) reply: Answer<Option<Answered>>,
+pub(crate) struct ClockCall {
+    /// How many milliseconds are still to be skipped.
+    pub(crate) left: u64,
+    /// The kinds for whose steps the clock waits, unless it waits for all.
+    pub(crate) kinds: Option<Vec<Arc<str>>>,
+    pub(crate) until: Instant,
+    /// The time of the sagas afterwards.
+    pub(crate) reply: Answer<u64>,
 }
 
 impl SagaCall {
@@ -106,18 +103,16 @@ impl SagaCall {
                 SagaRecord::Send { signal, .. } => signal.txn.map(|bound| bound.txn),
                 _ => None,
             },
-            Self::Result(ResultCall { txn, .. }) | Self::Release(ReleaseCall { txn, .. }) => {
-                Some(*txn)
-            }
+            Self::Release(ReleaseCall { txn, .. }) => Some(*txn),
             _ => None,
         }
     }
 }
 
 /// Checks that a limited certificate lists `ROLE.KIND`. The role is `saga` or `worker`.
-pub(crate) fn permit(origin: &Origin, role: &str, kind: &str) -> Result<(), Failure> {
+pub(crate) fn permit(origin: &Origin, role: &str, kind: &str) -> Result<(), ApiError> {
     match origin.limited_client().and_then(|_| origin.identity()) {
-        Some(caller) => caller.check_use(&format!("{role}.{kind}")),
+        Some(caller) => Ok(caller.check_use(&format!("{role}.{kind}"))?),
         None => Ok(()),
     }
 }

@@ -34,6 +34,8 @@ pub(crate) struct ClusterClock {
     /// The time in the horizon, and in the newest id that the replicated state knows.
     horizon: AtomicU64,
     newest: AtomicU64,
+    /// In a test server, the milliseconds that the sagas have skipped.
+    skipped: Option<AtomicU64>,
 }
 
 /// What the last reading has shown. A clock is stored as the time that it had at `started`.
@@ -59,12 +61,38 @@ impl ClusterClock {
             }),
             horizon: AtomicU64::new(0),
             newest: AtomicU64::new(0),
+            skipped: None,
         }
     }
 
     /// The cluster's time: milliseconds since the Unix epoch.
     pub(crate) fn millis(&self) -> u64 {
         self.at_present(self.read().median)
+    }
+
+    /// The clock of a test server.
+    pub(crate) fn with_skips() -> Self {
+        Self {
+            skipped: Some(AtomicU64::new(0)),
+            ..Self::new()
+        }
+    }
+
+    pub(crate) fn can_skip(&self) -> bool {
+        self.skipped.is_some()
+    }
+
+    /// Lets time pass for the sagas alone. Ids keep the real time, because clients and databases have it.
+    pub(crate) fn skip(&self, millis: u64) {
+        if let Some(skipped) = &self.skipped {
+            skipped.fetch_add(millis, Ordering::Relaxed);
+        }
+    }
+
+    /// The time of the sagas. Only in a test server does it differ from the cluster's.
+    pub(crate) fn saga_millis(&self) -> u64 {
+        let skipped = self.skipped.as_ref();
+        self.millis() + skipped.map_or(0, |millis| millis.load(Ordering::Relaxed))
     }
 
     /// A new transaction id. It is above the horizon, even if the clocks were set back.

@@ -6,13 +6,23 @@ use redb::backends::InMemoryBackend;
 
 use super::{Database, Options};
 use crate::changes::Changes;
-use crate::error::StorageError;
+use crate::error::{OpenError, StorageError};
 use crate::remote::{Remote, Row};
 
 /// All pages are in memory anyway.
 const CACHE_BYTES: usize = 1 << 20;
 
 impl Database {
+    /// An empty database that nothing makes durable.
+    #[doc(hidden)]
+    pub fn in_memory() -> Result<Self, OpenError> {
+        let options = Options {
+            cache_bytes: CACHE_BYTES,
+            ..Options::default()
+        };
+        Self::open_on(InMemoryBackend::new(), &options)
+    }
+
     /// A database in memory with these `rows`. Its writer has `remote` make each batch durable. Such a batch may use
     /// only [`insert`](crate::WriteBatch::insert) and [`remove`](crate::WriteBatch::remove).
     ///
@@ -23,12 +33,7 @@ impl Database {
         rows: impl IntoIterator<Item = Row<'r>>,
         remote: Arc<dyn Remote>,
     ) -> Result<Self, StorageError> {
-        let options = Options {
-            cache_bytes: CACHE_BYTES,
-            ..Options::default()
-        };
-        let this = Self::open_on(InMemoryBackend::new(), &options)
-            .map_err(|error| StorageError::Corrupted(error.to_string()))?;
+        let this = Self::in_memory().map_err(|error| StorageError::Corrupted(error.to_string()))?;
         this.commit_in_memory(&Changes::of(rows))?;
         this.inner.remote.get_or_init(|| remote);
         Ok(this)

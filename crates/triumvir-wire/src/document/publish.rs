@@ -156,6 +156,26 @@ impl<'de> Deserialize<'de> for Value {
     }
 }
 
+/// Why a broker can never accept a part. If that part has `"batch": true`, the detail of the NO is this as JSON.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, Deserialize)]
+pub struct Blame {
+    /// The number of the message that is refused, from 1, if it is known.
+    pub message: Option<u32>,
+    /// The reason for people.
+    pub why: String,
+}
+
+impl std::fmt::Display for Blame {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.message {
+            // A released relay reads this sentence.
+            Some(number) => write!(f, "message {number}: {}", self.why),
+            None => f.write_str(&self.why),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -73,6 +73,7 @@ pub fn release(wire: Option<v1::SagaRelease>) -> Result<Release, Failure> {
         Release::Error(_) | Release::Lapsed(_) => Release::Error(why),
         Release::Stuck(_) => Release::Stuck(why),
         Release::Fatal(_) => Release::Fatal(why),
+        Release::TookEffect(_) => Release::TookEffect(why),
         Release::Later(after, _) if after > WITHIN_MAX => {
             return Err(malformed("`after_millis` is 100 years at most"));
         }

@@ -146,6 +146,7 @@ impl From<&Release> for v1::SagaRelease {
             Release::Error(why) => Why::Error(why.to_string()),
             Release::Stuck(why) => Why::Stuck(why.to_string()),
             Release::Fatal(why) => Why::Fatal(why.to_string()),
+            Release::TookEffect(why) => Why::TookEffect(why.to_string()),
             Release::Lapsed(why) => Why::Lapsed(why.to_string()),
             Release::Later(after, progress) => Why::Later(v1::SagaLater {
                 after_millis: *after,
@@ -165,6 +166,7 @@ impl TryFrom<v1::SagaRelease> for Release {
             Some(Why::Error(why)) => Ok(Self::Error(why.into())),
             Some(Why::Stuck(why)) => Ok(Self::Stuck(why.into())),
             Some(Why::Fatal(why)) => Ok(Self::Fatal(why.into())),
+            Some(Why::TookEffect(why)) => Ok(Self::TookEffect(why.into())),
             Some(Why::Lapsed(why)) => Ok(Self::Lapsed(why.into())),
             Some(Why::Later(later)) => Ok(Self::Later(
                 later.after_millis,

@@ -5,6 +5,7 @@ use triumvir_protocol::sagas::{
     Tombstone,
 };
 
+use crate::versions::FLOW_LEVEL;
 use crate::{ids, v1};
 
 /// A saga without its data.
@@ -20,9 +21,10 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
         SagaState::Terminated => v1::SagaState::Terminated,
     };
     let due = saga
+        .step
         .retry_at
         .or(saga.wait_until())
-        .or(saga.wake)
+        .or(saga.step.wake)
         .filter(|_| saga.stuck.is_none() && saga.ended.is_none());
     v1::SagaDescription {
         name: name.to_string(),
@@ -31,11 +33,13 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             .current()
             .map(|step| step.name.to_string())
             .unwrap_or_default(),
-        undo: saga.back,
+        undo: saga.path.back,
         cause: saga.cause.as_deref().unwrap_or_default().into(),
-        stuck: saga.stuck.as_deref().unwrap_or_default().into(),
-        failures: saga.failures,
+        stuck: saga.stuck.as_ref().map_or("", |stuck| stuck.why()).into(),
+        took_effect: Some(saga.step.took_effect),
+        failures: saga.step.failures,
         error: saga
+            .step
             .error
             .as_ref()
             .map(|(_, error)| error.to_string())
@@ -54,8 +58,14 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
         restored: saga.restored,
         worker: saga.worker().map(ToString::to_string).unwrap_or_default(),
         unheard: saga.unheard().map(ToString::to_string).collect(),
-        visit: saga.current().map_or(0, |_| visit(saga.current_repeats())),
-        parent: saga.parent.as_ref().map(|parent| parent.name.to_string()),
+        visit: saga
+            .current()
+            .map_or(0, |_| visit(saga.path.current_repeats())),
+        parent: saga
+            .family
+            .parent
+            .as_ref()
+            .map(|parent| parent.name.to_string()),
         finished: saga.is_through() && saga.ended.is_none(),
         ..v1::SagaDescription::default()
     }
@@ -96,22 +106,23 @@ pub fn description(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             state: v1::saga_child::State::from(one.state).into(),
         })
     };
-    let arrived = saga.inbox.iter().filter(|one| one.txn.is_none());
+    let arrived = saga.mailbox.inbox.iter().filter(|one| one.txn.is_none());
     v1::SagaDescription {
-        progress: saga.progress.as_deref().map(Into::into),
+        progress: saga.step.progress.as_deref().map(Into::into),
         queued: arrived
             .map(|one| v1::SagaValue::new(&one.name, &one.value))
             .collect(),
-        children: saga.children.iter().filter_map(child).collect(),
+        children: saga.family.children.iter().filter_map(child).collect(),
         input: saga.input.to_string(),
         results: results(saga),
         signals: saga
+            .mailbox
             .signals
             .iter()
             .map(|(wait, value)| v1::SagaValue::new(wait, value))
             .collect(),
         plan: saga.plan.as_deref().map(Into::into),
-        timeline: saga.moves.iter().filter_map(event).collect(),
+        timeline: saga.path.moves.iter().filter_map(event).collect(),
         failed: saga.failed.iter().filter_map(failed).collect(),
         ..summary(name, saga)
     }
@@ -135,39 +146,50 @@ pub fn buried(name: &SagaName, tombstone: &Tombstone) -> v1::SagaDescription {
     }
 }
 
-/// The attempt that is out, for its worker. `flows` says whether the cluster has the level that its choices need.
-pub fn attempt(sagas: &Sagas, name: &SagaName, flows: bool, now: u64) -> Option<v1::SagaAttempt> {
+/// The attempt that is out, for its worker.
+pub fn attempt(
+    sagas: &Sagas,
+    name: &SagaName,
+    feature_level: u32,
+    now: u64,
+) -> Option<v1::SagaAttempt> {
+    let flows = feature_level >= FLOW_LEVEL;
     let saga = sagas.get(name)?;
     let attempt = saga.attempt.as_ref()?;
     let local = saga.is_at(StepKind::Local).then(|| v1::LocalAttempt {
         at_millis: attempt.began,
-        refusal_undoes: !saga.back && !saga.is_past_pivot(),
-        close: saga.given_up.as_deref().map(Into::into),
+        refusal_undoes: !saga.path.back && !saga.is_past_pivot(),
+        close: saga.step.given_up.as_deref().map(Into::into),
         expired_before_millis: sagas.markers_expired_before(name.kind(), now),
     });
-    let step_key = saga.back.then(|| uuid(saga.key_of(name, false)));
+    let step_key = saga.path.back.then(|| uuid(saga.key_of(name, false)));
     Some(v1::SagaAttempt {
         txn: ids::txn_bytes(attempt.binding.txn),
         saga: name.to_string(),
         step: saga.current()?.name.to_string(),
-        undo: saga.back,
+        undo: saga.path.back,
         input: saga.input.to_string(),
         results: results(saga),
         key: uuid(saga.key(name)),
         timeout_millis: attempt.until.saturating_sub(now).max(1),
-        failures: saga.failures,
+        failures: saga.step.failures,
         lease_millis: saga.lease().unwrap_or_default(),
         step_key: step_key.unwrap_or_default(),
         given_up: saga.undoes_unknown(),
         local,
+        feature_level,
         visit: if flows {
-            visit(saga.current_repeats())
+            visit(saga.path.current_repeats())
         } else {
             0
         },
         now_millis: if flows { now } else { 0 },
-        progress: saga.progress.as_deref().map(Into::into),
-        parent: saga.parent.as_ref().map(|parent| parent.name.to_string()),
+        progress: saga.step.progress.as_deref().map(Into::into),
+        parent: saga
+            .family
+            .parent
+            .as_ref()
+            .map(|parent| parent.name.to_string()),
     })
 }
 
@@ -208,7 +230,7 @@ pub fn kind(sagas: &Sagas, name: &str, kind: &Kind, now: u64) -> v1::SagaKind {
         blocked: String::new(),
         on_disk: kind.parked as u64,
         unclaimed_millis: next
-            .map(|saga| now.saturating_sub(saga.due))
+            .map(|saga| now.saturating_sub(saga.step.due))
             .max()
             .unwrap_or_default(),
     }

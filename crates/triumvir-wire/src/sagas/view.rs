@@ -20,6 +20,7 @@ pub struct SagaView {
     pub cause: Option<String>,
     pub stuck: Option<String>,
     pub restored: bool,
+    pub took_effect: bool,
     pub failures: u32,
     pub error: Option<String>,
     pub transaction: Option<String>,
@@ -161,6 +162,8 @@ pub struct AttemptView {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now_millis: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
@@ -231,6 +234,9 @@ impl From<v1::SagaDescription> for SagaView {
             step: set(wire.step),
             undo: wire.undo,
             cause: set(wire.cause),
+            took_effect: wire
+                .took_effect
+                .unwrap_or_else(|| crate::released::says_took_effect(&wire.stuck)),
             stuck: set(wire.stuck),
             restored: wire.restored,
             failures: wire.failures,
@@ -268,6 +274,7 @@ impl From<v1::SagaAttempt> for AttemptView {
             given_up: wire.given_up,
             visit: set(wire.visit),
             now_millis: set(wire.now_millis),
+            feature_level: set(wire.feature_level),
             progress: wire.progress.map(json),
             parent: wire.parent,
             local: wire.local.map(|local| LocalView {

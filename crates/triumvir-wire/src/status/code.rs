@@ -69,6 +69,12 @@ macro_rules! table {
         impl Code {
             const ALL: &'static [Self] = &[$(Self::$name,)*];
 
+            pub(super) const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
+
             const fn row(self) -> Row {
                 match self {
                     $(Self::$name => Row {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use super::{APPLIED_METADATA, Applied, CODE_METADATA, Code, LEADER_METADATA};
+use super::{APPLIED_METADATA, ApiError, Applied, CODE_METADATA, Code, LEADER_METADATA, Reason};
 use crate::{WireError, v1};
 
 /// The maximum length of the detail in a status, in bytes. The rest is cut off, because a status is
@@ -82,6 +82,29 @@ impl Failure {
             cause = source;
         }
         Self::new(code, cause.to_string())
+    }
+
+    pub(super) fn into_status(self) -> tonic::Status {
+        let mut metadata = MetadataMap::new();
+        metadata.insert(
+            CODE_METADATA,
+            MetadataValue::from_static(self.code.as_str()),
+        );
+        metadata.insert(
+            APPLIED_METADATA,
+            MetadataValue::from_static(self.applied.as_str()),
+        );
+        if let Some(leader) = self.leader.and_then(|leader| leader.parse().ok()) {
+            metadata.insert(LEADER_METADATA, leader);
+        }
+        let mut detail = self.detail;
+        if detail.len() > DETAIL_BYTES_MAX {
+            let fits = (0..=DETAIL_BYTES_MAX)
+                .rev()
+                .find(|end| detail.is_char_boundary(*end));
+            detail.truncate(fits.unwrap_or_default());
+        }
+        tonic::Status::with_metadata(self.code.grpc(), detail, metadata)
     }
 
     fn read(found: &str, applied: &str, detail: String) -> Self {
@@ -164,6 +187,7 @@ impl From<Failure> for v1::Refusal {
             code: failure.code.as_str().to_owned(),
             applied: failure.applied.as_str().to_owned(),
             detail: failure.detail,
+            reason: Reason::from(failure.code).to_string(),
             leader: failure.leader.unwrap_or_default(),
         }
     }
@@ -184,26 +208,7 @@ impl From<Code> for Failure {
 
 impl From<Failure> for tonic::Status {
     fn from(failure: Failure) -> Self {
-        let mut metadata = MetadataMap::new();
-        metadata.insert(
-            CODE_METADATA,
-            MetadataValue::from_static(failure.code.as_str()),
-        );
-        metadata.insert(
-            APPLIED_METADATA,
-            MetadataValue::from_static(failure.applied.as_str()),
-        );
-        if let Some(leader) = failure.leader.and_then(|leader| leader.parse().ok()) {
-            metadata.insert(LEADER_METADATA, leader);
-        }
-        let mut detail = failure.detail;
-        if detail.len() > DETAIL_BYTES_MAX {
-            let fits = (0..=DETAIL_BYTES_MAX)
-                .rev()
-                .find(|end| detail.is_char_boundary(*end));
-            detail.truncate(fits.unwrap_or_default());
-        }
-        Self::with_metadata(failure.code.grpc(), detail, metadata)
+        ApiError::from(failure).into()
     }
 }
 

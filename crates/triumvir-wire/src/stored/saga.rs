@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Buf as _;
 use triumvir_protocol::sagas::{
-    Attempt, Binding, Child, ChildState, FailedAttempt, Heard, Move, Parent, Plan, Saga, SagaName,
-    Signal, Tombstone, Wish,
+    Attempt, Binding, Child, ChildState, CurrentStep, FailedAttempt, Family, Heard, Mailbox, Move,
+    Parent, Path, Plan, Saga, SagaName, Signal, Stuck, Tombstone, Wish, released,
 };
 
 use super::set;
@@ -16,7 +16,66 @@ use crate::{WireError, ids, v1};
 pub(super) const TOMBSTONE_BYTES: usize = 17;
 
 pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::StoredSaga {
-    let moves = saga.moves.iter().map(|one| stored::Move {
+    let error = saga
+        .step
+        .error
+        .as_ref()
+        .map(|(txn, error)| (ids::txn_bytes(*txn), error.to_string()));
+    let (failed, error) = error.unwrap_or_default();
+    let why = saga.stuck.as_ref().map(|stuck| &**stuck.why());
+    let says_took_effect = why.is_some_and(released::says_took_effect);
+    v1::StoredSaga {
+        name: name.to_string(),
+        input: saga.input.to_string(),
+        started: saga.started,
+        starting: saga.starting.map(binding_wire),
+        plan: plan.map(|at| at as u32),
+        at: saga.path.at as u32,
+        back: saga.path.back,
+        moves: saga.path.moves.iter().map(move_wire).collect(),
+        signals: saga
+            .mailbox
+            .signals
+            .iter()
+            .map(|(wait, value)| v1::SagaValue::new(wait, value))
+            .collect(),
+        attempt: saga.attempt.as_deref().map(attempt_wire),
+        failures: saga.step.failures,
+        failed,
+        error,
+        retry_at: saga.step.retry_at,
+        due: saga.step.due,
+        called: saga.step.called,
+        cause: saga.cause.as_deref().map(Into::into),
+        stuck: why.map(Into::into),
+        stuck_kind: stuck_kind(saga).map(Into::into),
+        took_effect: Some(saga.step.took_effect).filter(|took| *took != says_took_effect),
+        restored: saga.restored,
+        ended: saga.ended,
+        began: saga.step.began,
+        lapses: saga.step.lapses,
+        quiet: saga.step.quiet,
+        given_up: saga.step.given_up.as_deref().map(Into::into),
+        failed_attempts: saga.failed.iter().map(failed_wire).collect(),
+        terminated: saga.terminated,
+        next: saga.path.next.map(|at| at as u32),
+        repeats: saga.path.repeats,
+        run: saga.path.run,
+        wake: saga.step.wake,
+        postponed: saga.step.postponed,
+        progress: saga.step.progress.as_deref().map(Into::into),
+        inbox: saga.mailbox.inbox.iter().map(signal_wire).collect(),
+        seen: saga.mailbox.seen.clone(),
+        parent: saga.family.parent.as_ref().map(parent_wire),
+        children: saga.family.children.iter().map(child_wire).collect(),
+        is_history: saga.is_history,
+        seed: saga.seed,
+        replaces: saga.replaces.iter().flat_map(tombstone_bytes).collect(),
+    }
+}
+
+fn move_wire(one: &Move) -> stored::Move {
+    stored::Move {
         step: one.step as u32,
         kind: v1::saga_event::Kind::from(one.kind).into(),
         at: one.at,
@@ -28,57 +87,50 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         repeats: one.repeats,
         heard_mark: one.heard.map(|heard| heard.mark),
         heard_repeats: one.heard.map_or(0, |heard| heard.repeats),
-    });
-    let error = saga
-        .error
-        .as_ref()
-        .map(|(txn, error)| (ids::txn_bytes(*txn), error.to_string()));
-    let (failed, error) = error.unwrap_or_default();
-    v1::StoredSaga {
-        name: name.to_string(),
-        input: saga.input.to_string(),
-        started: saga.started,
-        starting: saga.starting.map(binding_wire),
-        plan: plan.map(|at| at as u32),
-        at: saga.at as u32,
-        back: saga.back,
-        moves: moves.collect(),
-        signals: saga
-            .signals
-            .iter()
-            .map(|(wait, value)| v1::SagaValue::new(wait, value))
-            .collect(),
-        attempt: saga.attempt.as_deref().map(attempt_wire),
-        failures: saga.failures,
-        failed,
-        error,
-        retry_at: saga.retry_at,
-        due: saga.due,
-        called: saga.called,
-        cause: saga.cause.as_deref().map(Into::into),
-        stuck: saga.stuck.as_deref().map(Into::into),
-        restored: saga.restored,
-        ended: saga.ended,
-        began: saga.began,
-        lapses: saga.lapses,
-        quiet: saga.quiet,
-        given_up: saga.given_up.as_deref().map(Into::into),
-        failed_attempts: saga.failed.iter().map(failed_wire).collect(),
-        terminated: saga.terminated,
-        next: saga.next.map(|at| at as u32),
-        repeats: saga.repeats,
-        run: saga.run,
-        wake: saga.wake,
-        postponed: saga.postponed,
-        progress: saga.progress.as_deref().map(Into::into),
-        inbox: saga.inbox.iter().map(signal_wire).collect(),
-        seen: saga.seen.clone(),
-        parent: saga.parent.as_ref().map(parent_wire),
-        children: saga.children.iter().map(child_wire).collect(),
-        is_history: saga.is_history,
-        seed: saga.seed,
-        replaces: saga.replaces.iter().flat_map(tombstone_bytes).collect(),
     }
+}
+
+/// `None` if the sentences say it. So the bytes below feature level 11 are those that a release writes.
+fn stuck_kind(saga: &Saga) -> Option<stored::StuckKind> {
+    let stuck = saga.stuck.as_ref()?;
+    let said = released::stuck(stuck.why().clone(), saga.step.given_up.as_deref());
+    (*stuck != said).then_some(match stuck {
+        Stuck::Damaged(_) => stored::StuckKind::Damaged,
+        Stuck::GivenUp(_) => stored::StuckKind::GivenUp,
+        Stuck::LateChild(_) => stored::StuckKind::LateChild,
+        Stuck::Loop(_) => stored::StuckKind::Loop,
+    })
+}
+
+fn stuck(stored: &v1::StoredSaga) -> Option<Stuck> {
+    let why = stored.stuck.as_deref()?.into();
+    Some(match stored.stuck_kind() {
+        _ if stored.stuck_kind.is_none() => released::stuck(why, stored.given_up.as_deref()),
+        stored::StuckKind::Damaged => Stuck::Damaged(why),
+        stored::StuckKind::GivenUp => Stuck::GivenUp(why),
+        stored::StuckKind::LateChild => Stuck::LateChild(why),
+        stored::StuckKind::Loop => Stuck::Loop(why),
+    })
+}
+
+fn current_step(stored: &v1::StoredSaga) -> Result<CurrentStep, WireError> {
+    let failed = ids::optional_txn("saga.failed", &stored.failed)?;
+    let says_took_effect = || released::says_took_effect(stored.stuck());
+    Ok(CurrentStep {
+        failures: stored.failures,
+        error: failed.map(|txn| (txn, stored.error.as_str().into())),
+        retry_at: stored.retry_at,
+        due: stored.due,
+        called: stored.called,
+        began: stored.began,
+        lapses: stored.lapses,
+        quiet: stored.quiet,
+        given_up: stored.given_up.as_deref().map(Into::into),
+        wake: stored.wake,
+        postponed: stored.postponed,
+        progress: stored.progress.as_deref().map(Into::into),
+        took_effect: stored.took_effect.unwrap_or_else(says_took_effect),
+    })
 }
 
 pub(super) fn tombstone_bytes(tombstone: &Tombstone) -> impl Iterator<Item = u8> {
@@ -122,6 +174,7 @@ fn attempt_wire(attempt: &Attempt) -> stored::Attempt {
             then: v1::SagaThen::of(&attempt.then),
         }),
         beat: attempt.beat,
+        progress_number: attempt.progress_number,
         by: attempt.by.as_ref().map(Into::into),
         began: attempt.began,
     }
@@ -160,58 +213,44 @@ pub(super) fn saga(
     plans: &[Arc<Plan>],
 ) -> Result<(SagaName, Saga), WireError> {
     let plan = |at| set("saga.plan", plans.get(at as usize).cloned());
+    let (step, stuck) = (current_step(&stored)?, stuck(&stored));
+    let (moves, inbox) = (stored.moves.into_iter(), stored.inbox.into_iter());
+    let (signals, failures) = (
+        stored.signals.into_iter(),
+        stored.failed_attempts.into_iter(),
+    );
     let saga = Saga {
         input: stored.input.into(),
         started: stored.started,
         starting: stored.starting.map(binding).transpose()?,
         plan: stored.plan.map(plan).transpose()?,
-        at: stored.at as usize,
-        back: stored.back,
-        moves: stored
-            .moves
-            .into_iter()
-            .map(made)
-            .collect::<Result<_, _>>()?,
-        signals: stored
-            .signals
-            .into_iter()
-            .map(|one| (one.name.into(), one.value.into()))
-            .collect(),
+        path: Path {
+            at: stored.at as usize,
+            back: stored.back,
+            moves: moves.map(made).collect::<Result<_, _>>()?,
+            next: stored.next.map(|at| at as usize),
+            repeats: stored.repeats,
+            run: stored.run,
+        },
+        step,
+        mailbox: Mailbox {
+            signals: signals
+                .map(|one| (one.name.into(), one.value.into()))
+                .collect(),
+            inbox: inbox.map(signal).collect::<Result<_, _>>()?,
+            seen: stored.seen,
+        },
+        family: Family {
+            parent: stored.parent.map(parent),
+            children: stored.children.into_iter().map(child).collect(),
+        },
         attempt: stored.attempt.map(attempt).transpose()?.map(Box::new),
-        failures: stored.failures,
-        error: ids::optional_txn("saga.failed", &stored.failed)?
-            .map(|txn| (txn, stored.error.into())),
-        retry_at: stored.retry_at,
-        due: stored.due,
-        called: stored.called,
         cause: stored.cause.map(Into::into),
-        stuck: stored.stuck.map(Into::into),
+        stuck,
         restored: stored.restored,
         ended: stored.ended,
-        began: stored.began,
-        lapses: stored.lapses,
-        quiet: stored.quiet,
-        given_up: stored.given_up.map(Into::into),
-        failed: stored
-            .failed_attempts
-            .into_iter()
-            .map(failed)
-            .collect::<Result<_, _>>()?,
+        failed: failures.map(failed).collect::<Result<_, _>>()?,
         terminated: stored.terminated,
-        next: stored.next.map(|at| at as usize),
-        repeats: stored.repeats,
-        run: stored.run,
-        wake: stored.wake,
-        postponed: stored.postponed,
-        progress: stored.progress.map(Into::into),
-        inbox: stored
-            .inbox
-            .into_iter()
-            .map(signal)
-            .collect::<Result<_, _>>()?,
-        seen: stored.seen,
-        parent: stored.parent.map(parent),
-        children: stored.children.into_iter().map(child).collect(),
         is_history: stored.is_history,
         seed: stored.seed,
         replaces: (!stored.replaces.is_empty())
@@ -257,6 +296,7 @@ fn attempt(mut stored: stored::Attempt) -> Result<Attempt, WireError> {
         by: stored.by.map(Into::into),
         then: then.map(Into::into).unwrap_or_default(),
         beat: stored.beat,
+        progress_number: stored.progress_number,
         began: stored.began,
     })
 }

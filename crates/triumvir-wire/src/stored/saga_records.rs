@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use triumvir_protocol::sagas::{Offer, Plan, SagaName, SagaRecord, Step};
+use triumvir_protocol::sagas::{Offer, Plan, Progress, SagaName, SagaRecord, Step};
 use triumvir_protocol::{Record, TxnId};
 
 use super::saga::{signal, signal_wire};
@@ -91,8 +91,13 @@ fn kind_wire(record: &SagaRecord) -> (Option<&SagaName>, Option<TxnId>, Kind) {
             (Some(name), None, Kind::Send(Send { signal, start }))
         }
         SagaRecord::Heartbeat(txn, progress) => {
-            let progress = progress.as_deref().map(Into::into);
-            (None, Some(*txn), Kind::Heartbeat(Heartbeat { progress }))
+            let number = progress.as_ref().map_or(0, |one| one.number);
+            let progress = progress.as_ref().map(|one| one.value.to_string());
+            (
+                None,
+                Some(*txn),
+                Kind::Heartbeat(Heartbeat { progress, number }),
+            )
         }
         SagaRecord::Schedule(name, Some(new)) => {
             (Some(name), None, Kind::Schedule((name, new).into()))
@@ -216,8 +221,11 @@ fn kind(
             signal: signal(set("send.signal", send.signal)?)?,
             start: send.start.map(Into::into),
         },
-        Kind::Heartbeat(beat) => {
-            SagaRecord::Heartbeat(set("saga.txn", txn)?, beat.progress.map(Into::into))
+        Kind::Heartbeat(Heartbeat { progress, number }) => {
+            let progress = progress
+                .map(Into::into)
+                .map(|value| Progress { value, number });
+            SagaRecord::Heartbeat(set("saga.txn", txn)?, progress)
         }
         Kind::Schedule(new) => SagaRecord::Schedule(name, Some(new.into())),
         Kind::Unschedule(_) => SagaRecord::Schedule(name, None),

@@ -186,13 +186,6 @@ fn plan_with_flows() -> Offer {
 #[expect(clippy::too_many_lines, reason = "one record of each kind")]
 fn records_with_flows() -> Vec<SagaRecord> {
     let txn = TxnId::at_millis;
-    let claim = |key, id, offer| SagaRecord::Claim {
-        name: name(key),
-        txn: txn(id),
-        offer,
-        timeout: 60_000,
-        by: Some(Claimant::default()),
-    };
     let again = |id, step, kind| claim(1, id, Offer::Task(Step::new(step, kind).task(false)));
     let result = |id, digest, goto, wake, children: &[u64]| {
         let children = children
@@ -250,7 +243,13 @@ fn records_with_flows() -> Vec<SagaRecord> {
     vec![
         send(1, 11, None),
         claim(1, 1, plan_with_flows()),
-        SagaRecord::Heartbeat(txn(1), Some("40".into())),
+        SagaRecord::Heartbeat(
+            txn(1),
+            Some(Progress {
+                value: "40".into(),
+                number: 0,
+            }),
+        ),
         result(1, None, to("fork"), Some(Wake::At(1)), &[2, 3]),
         claim(2, 2, plan_with_flows()),
         result(2, None, Goto::End, None, &[]),
@@ -299,6 +298,36 @@ pub(crate) fn level_9() -> (Vec<Record>, Decisions) {
     applied(records_with_flows())
 }
 
+fn claim(key: u64, id: u64, offer: Offer) -> SagaRecord {
+    SagaRecord::Claim {
+        name: name(key),
+        txn: TxnId::at_millis(id),
+        offer,
+        timeout: 60_000,
+        by: Some(Claimant::default()),
+    }
+}
+
+/// The same for level 11. The late report replaces the reason, so only the fields tell the state.
+pub(crate) fn level_11() -> (Vec<Record>, Decisions) {
+    let (value, number, txn) = ("40".into(), 7, TxnId::at_millis);
+    let mut state = Decisions::default();
+    state.apply(1, Record::FeatureLevel(11));
+    let late = |id, why: &str| SagaRecord::Release(txn(id), Release::Stuck(why.into()), None);
+    let started =
+        (1..=3).flat_map(|key| [start(key, "1", None), claim(key, key, plan_with_flows())]);
+    let records = started.chain([
+        SagaRecord::Heartbeat(txn(1), Some(Progress { value, number })),
+        SagaRecord::Release(txn(2), Release::TookEffect("too large".into()), None),
+        SagaRecord::Release(txn(3), Release::Fatal("the same".into()), None),
+    ]);
+    let (records, mut state) = applied_to(state, records.collect());
+    for record in [late(2, "leaked"), late(3, "the same")] {
+        state.apply(1, Record::Saga(20_000, record));
+    }
+    (records, read_back(&state))
+}
+
 /// The keys and values of the rows of a waiting saga.
 pub(crate) fn shelved() -> Vec<u8> {
     let (state, name) = (level_9().1, name(8));
@@ -310,13 +339,16 @@ pub(crate) fn shelved() -> Vec<u8> {
         .collect()
 }
 
-/// Every state on the way is read back.
 fn applied(records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
+    applied_to(Decisions::default(), records)
+}
+
+/// Every state on the way is read back.
+fn applied_to(mut state: Decisions, records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
     let records: Vec<_> = (1..)
         .zip(records)
         .map(|(at, record)| Record::Saga(at * 1000, record))
         .collect();
-    let mut state = Decisions::default();
     for record in &records {
         assert!(
             matches!(state.apply(1, record.clone()), Effect::Saga(Ok(_))),
@@ -329,7 +361,7 @@ fn applied(records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
 
 #[test]
 fn sagas_are_read_back() {
-    for (records, mut state) in [level_7(), level_8(), level_9()] {
+    for (records, mut state) in [level_7(), level_8(), level_9(), level_11()] {
         assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
         state.restore_after_loss(Horizon(TxnId::at_millis(10)));
         read_back(&state);
@@ -345,8 +377,8 @@ fn successors_and_children_past_their_pivot_are_read_back() {
         terminated: false,
     };
     let mut saga = level_9().1.sagas().get(&name(1)).unwrap().clone();
-    (saga.replaces, saga.children[0].state) = (Some(replaces), ChildState::PastPivot);
-    saga.moves[0].heard = Some(Heard {
+    (saga.replaces, saga.family.children[0].state) = (Some(replaces), ChildState::PastPivot);
+    saga.path.moves[0].heard = Some(Heard {
         mark: 3,
         repeats: 4,
     });

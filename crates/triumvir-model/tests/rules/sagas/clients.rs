@@ -44,7 +44,7 @@ impl State {
 
     fn current(&self) -> Option<Task> {
         let saga = self.saga()?;
-        Some(saga.current()?.task(saga.back))
+        Some(saga.current()?.task(saga.path.back))
     }
 
     fn skip(&mut self, Task { step, undo, .. }: Task, is_done: bool, force: bool) -> bool {
@@ -108,7 +108,7 @@ impl Run {
         });
         if let Some(saga) = state.log.sagas().attempted(txn) {
             let (task, key) = (state.current()?, saga.key(&name()));
-            let (until, closes) = (saga.attempt.as_ref()?.until, saga.given_up.is_some());
+            let (until, closes) = (saga.attempt.as_ref()?.until, saga.step.given_up.is_some());
             let (time, is_short) = (until - state.now, saga.lease() < Some(2 * LEASE));
             let until = (self.by.is_some() && task.kind == StepKind::Call).then_some(until);
             let client = match task.kind {

@@ -1,5 +1,6 @@
 //! Checks the rules of sagas that choose their path, queue signals, have children, or take long.
 
+mod calls;
 mod judge;
 mod model;
 mod runs;
@@ -18,6 +19,7 @@ runs! {
     with_a_pivot_in_a_loop: pivots(), UNDONE, DROPPED;
     with_skips_in_a_loop: skips();
     with_unknown_steps: unknown_steps(), UNDONE, STUCK;
+    with_refused_results: refused_results(), UNDONE, STUCK;
     with_timers: timers(), UNDONE;
     with_queued_signals: queues(), UNDONE, QUEUED;
     with_signals_that_are_listed_later: late_signals();
@@ -61,6 +63,8 @@ mutants! {
     s29_long_call_expires: long_call_expires, long_calls(), LONG;
     s31_history_lost: history_lost, histories(), HISTORY;
     s31_history_of_history: history_of_history, histories(), HISTORY;
+    s34_progress_goes_back: progress_goes_back, long_calls(), LONG;
+    s35_effect_forgotten: effect_forgotten, refused_results(), OUTCOME;
 }
 
 /// The restore's reason quotes the earlier one, which the end of the child takes back.

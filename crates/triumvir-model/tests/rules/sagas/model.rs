@@ -34,7 +34,7 @@ impl Run {
         let Some(saga) = state.saga() else {
             return events;
         };
-        let is_due = |at| at <= state.now || Some(at) == saga.retry_at;
+        let is_due = |at| at <= state.now || Some(at) == saga.step.retry_at;
         let is_stuck = saga.stuck.is_some() && saga.plan.is_some() && saga.attempt.is_none();
         events.extend((saga.need().is_some() && busy < WORKERS).then_some(Claims));
         events.extend(saga.timer().is_some_and(is_due).then_some(Tick));

@@ -187,7 +187,7 @@ pub(super) fn sometimes_with_terms() -> Vec<Property<Run>> {
     let sometimes = Property::<Run>::sometimes;
     vec![
         sometimes(GIVEN_UP, |_, state| {
-            let mut moves = state.saga().into_iter().flat_map(|saga| &saga.moves);
+            let mut moves = state.saga().into_iter().flat_map(|saga| &saga.path.moves);
             let is_refunded = state.world.lists[0]
                 .iter()
                 .any(|task| task.undo && task.kind.acts_alone());

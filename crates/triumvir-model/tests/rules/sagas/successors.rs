@@ -215,7 +215,7 @@ impl Model for Run {
             Property::always(TAKEN, |_, state: &State| state.wrong != Some(TAKEN)),
             Property::always(HEARD, |_, state: &State| state.wrong != Some(HEARD)),
             Property::always(KEPT, |_, state: &State| {
-                let queued = state.saga().map_or(0, |saga| saga.inbox.len());
+                let queued = state.saga().map_or(0, |saga| saga.mailbox.inbox.len());
                 let heard = state
                     .saga()
                     .filter(|saga| saga.ended.is_none() && saga.results().count() == 2);

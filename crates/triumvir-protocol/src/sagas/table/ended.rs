@@ -27,11 +27,11 @@ pub struct Tombstone {
 impl Tombstone {
     fn of(saga: &Saga) -> Self {
         // A successor's start can be ahead of the clock. It has had a signal.
-        let started = saga.seen.first().map(|_| saga.started);
+        let started = saga.mailbox.seen.first().map(|_| saga.started);
         Self {
             input: hash(&saga.input) as u64,
             ended: saga.ended.max(started).unwrap_or_default(),
-            undone: saga.back,
+            undone: saga.path.back,
             terminated: saga.terminated,
         }
     }
@@ -66,7 +66,7 @@ impl Sagas {
         let whole = || self.get(self.ended.front()?)?.ended;
         buried
             .or_else(whole)
-            .is_some_and(|ended| ended.saturating_add(KEPT_FOR) <= now)
+            .is_some_and(|ended| !self.keeps_ended && ended.saturating_add(KEPT_FOR) <= now)
     }
 
     /// Whether the last saga with this name has ended, and is still known.
@@ -107,7 +107,9 @@ impl Sagas {
         let saga = self
             .get(name)
             .filter(|_| !rules.aborted_successor_frees_name());
-        if let Some((old, seen)) = saga.and_then(|one| Some((one.replaces?, one.seen.clone()))) {
+        if let Some((old, seen)) =
+            saga.and_then(|one| Some((one.replaces?, one.mailbox.seen.clone())))
+        {
             self.bury_with_signals(name, old, &seen);
         }
         self.put(name, None);
@@ -129,7 +131,8 @@ impl Sagas {
 
     /// The same to make room. A saga stays while a signal in its queue has something to do.
     pub(super) fn make_room(&mut self) {
-        let is_over = |saga: &Saga| saga.late_senders().next().is_none() && !saga.owes_successor();
+        let is_over =
+            |saga: &Saga| saga.mailbox.late_senders().next().is_none() && !saga.owes_successor();
         let at = self
             .ended
             .iter()

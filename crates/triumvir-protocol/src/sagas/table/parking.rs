@@ -59,9 +59,9 @@ impl Saga {
     /// Whether no index needs it but that of the timers.
     fn may_be_parked(&self) -> bool {
         self.state() == SagaState::Waiting
-            && self.failures == 0
+            && self.step.failures == 0
             && self.attempt.is_none()
-            && self.senders().next().is_none()
+            && self.mailbox.senders().next().is_none()
             && self.unheard().next().is_none()
             && self.needs_markers_since().is_none()
     }
@@ -69,8 +69,12 @@ impl Saga {
     /// Its past attempts, about which bad news can still come.
     #[doc(hidden)]
     pub fn transactions(&self) -> impl Iterator<Item = TxnId> {
-        let failed = self.error.as_ref().map(|(txn, _)| *txn);
-        self.moves.iter().filter_map(|one| one.txn).chain(failed)
+        let failed = self.step.error.as_ref().map(|(txn, _)| *txn);
+        self.path
+            .moves
+            .iter()
+            .filter_map(|one| one.txn)
+            .chain(failed)
     }
 }
 
@@ -170,9 +174,23 @@ impl Sagas {
 
     /// Whether a Tick record may move a saga.
     pub fn has_due(&self, now: u64) -> bool {
-        let first = self.parked.first_timer.as_ref();
-        self.due(now).next().is_some()
-            || self.parked() > 0 && first.is_some_and(|(at, _)| *at <= now)
+        self.first_timer().is_some_and(|at| at <= now)
+    }
+
+    /// When the time of the next saga comes, in memory or on the shelf.
+    #[doc(hidden)]
+    pub fn first_timer(&self) -> Option<u64> {
+        let parked = self
+            .parked
+            .first_timer
+            .as_ref()
+            .filter(|_| self.parked() > 0);
+        self.timers
+            .first()
+            .into_iter()
+            .chain(parked)
+            .map(|(at, _)| *at)
+            .min()
     }
 
     /// Brings the saga into memory if it is parked. Returns whether it was.

@@ -8,10 +8,10 @@ use triumvir_transport::{Origin, Serial};
 use triumvir_wire::v1::access_client::AccessClient;
 use triumvir_wire::v1::access_server::Access;
 use triumvir_wire::versions::REVOCATION_LEVEL;
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::{ApiError, Code, v1};
 
-use super::forward::{Call, Leader, status};
-use super::losses::propose;
+use crate::api::service::cluster::losses::propose;
+use crate::api::service::forward::{Call, Leader, status};
 use crate::state::handle::Shared;
 use crate::state::input::Input;
 
@@ -27,7 +27,7 @@ impl AccessService {
         Call::new(request.metadata(), self.0.config.call_timeout, unanswered)
     }
 
-    fn answer<T>(&self, answer: Result<T, Failure>) -> Result<Response<T>, Status> {
+    fn answer<T>(&self, answer: Result<T, ApiError>) -> Result<Response<T>, Status> {
         answer
             .map(Response::new)
             .map_err(|failure| status(&self.0, failure))
@@ -37,16 +37,16 @@ impl AccessService {
         &self,
         call: Call,
         request: v1::RevokeRequest,
-    ) -> Result<v1::RevokeResponse, Failure> {
+    ) -> Result<v1::RevokeResponse, ApiError> {
         let shared = &*self.0;
         if !shared.credentials.are_encrypted() {
             let detail = "without certificates, the cluster does not know who calls, so it can revoke nobody";
-            return Err(Failure::new(Code::Malformed, detail));
+            return Err(ApiError::new(Code::Malformed, detail));
         }
         let revoked = checked(request.revoked.clone().unwrap_or_default().try_into()?)?;
         if !request.allow && is_own(&call.origin, &revoked) {
             let detail = "you would shut yourself out: let another operator revoke this";
-            return Err(Failure::new(Code::Malformed, detail));
+            return Err(ApiError::new(Code::Malformed, detail));
         }
         shared.await_level(REVOCATION_LEVEL, "revocations").await?;
         let local = || self.change_here(&call.origin, &revoked, &request);
@@ -64,7 +64,7 @@ impl AccessService {
         by: &Origin,
         revoked: &Revoked,
         request: &v1::RevokeRequest,
-    ) -> Option<Result<v1::RevokeResponse, Failure>> {
+    ) -> Option<Result<v1::RevokeResponse, ApiError>> {
         let shared = &*self.0;
         let known = shared.ask(Input::ListRevocations).await?.entries;
         let stored = stored(&known, revoked);
@@ -73,7 +73,7 @@ impl AccessService {
             let detail = format!(
                 "there are {REVOCATIONS_MAX} revocations: first allow those whose certificates and tokens have expired"
             );
-            return Some(Err(Failure::new(Code::Malformed, detail)));
+            return Some(Err(ApiError::new(Code::Malformed, detail)));
         }
         let word = Box::new(Revocation {
             revoked: revoked.clone(),
@@ -96,8 +96,8 @@ impl AccessService {
 }
 
 /// `revoked` in the spelling with which callers are compared.
-fn checked(revoked: Revoked) -> Result<Revoked, Failure> {
-    let malformed = |detail| Failure::new(Code::Malformed, detail);
+fn checked(revoked: Revoked) -> Result<Revoked, ApiError> {
+    let malformed = |detail| ApiError::new(Code::Malformed, detail);
     match revoked {
         Revoked::Certificate(serial) => {
             let serial: Serial = serial.parse().map_err(malformed)?;

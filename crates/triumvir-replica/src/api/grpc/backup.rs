@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tonic::Status;
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::{ApiError, Code, v1};
 
-use super::forward::status;
+use crate::api::service::forward::status;
 use crate::backup::restore;
 use crate::state::handle::Shared;
 
@@ -15,10 +15,11 @@ const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) async fn pieces(shared: &Shared) -> Result<Pieces, Status> {
     let Some(log) = shared.log.get() else {
-        return Err(status(shared, Failure::from(Code::NoLeader)));
+        return Err(status(shared, ApiError::from(Code::NoLeader)));
     };
     let saved = log.save().await;
-    let saved = saved.map_err(|error| status(shared, Failure::new(Code::Stopped, error.reason)))?;
+    let saved =
+        saved.map_err(|error| status(shared, ApiError::new(Code::Stopped, error.reason)))?;
     let cluster = shared.config.cluster.clone();
     let file = tokio::task::spawn_blocking(move || restore::backup(&cluster, saved)).await;
     let file: Bytes = file.map_err(|error| Status::internal(error.to_string()))?;

@@ -3,12 +3,13 @@
 use serde_json::json;
 use tonic::{Request, Response, Status};
 use triumvir_wire::v1::branches_server::Branches;
-use triumvir_wire::{ids, v1};
+use triumvir_wire::{Code, ids, v1};
 
-use crate::api::begin::{Beginner, Participant};
+use crate::api::service::begin::Participant;
+use crate::api::service::{Call, Service};
 
 #[tonic::async_trait]
-impl Branches for Beginner {
+impl Branches for Service {
     async fn begin(
         &self,
         request: Request<v1::BeginRequest>,
@@ -19,6 +20,23 @@ impl Branches for Beginner {
             txn: ids::txn_bytes(begun.id),
             participants: begun.participants.into_iter().map(statements).collect(),
         }))
+    }
+
+    async fn take_turn(
+        &self,
+        request: Request<v1::TakeTurnRequest>,
+    ) -> Result<Response<v1::TakeTurnResponse>, Status> {
+        let time = self.time_with_wait(request.get_ref().wait_millis);
+        let call = Call::new(request.metadata(), time, Code::NoAnswer);
+        self.answer(Self::take_turn(self, call, request.into_inner()).await)
+    }
+
+    async fn end_turn(
+        &self,
+        request: Request<v1::EndTurnRequest>,
+    ) -> Result<Response<v1::EndTurnResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(Self::end_turn(self, call, request.into_inner()).await)
     }
 }
 

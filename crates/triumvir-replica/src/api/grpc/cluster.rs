@@ -10,12 +10,13 @@ use triumvir_transport::{Origin, Role};
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::cluster_server::Cluster;
 use triumvir_wire::versions::feature_level_max;
-use triumvir_wire::{Address, Code, Failure, ids, v1};
+use triumvir_wire::{Address, ApiError, Code, ids, v1};
 
-use super::forward::{Call, Leader, status};
-use super::members::Change;
-use super::{backup, drain, losses, lost, participant_removal};
+use super::backup;
 use crate::ReplicaError;
+use crate::api::service::cluster::members::Change;
+use crate::api::service::cluster::{drain, losses, lost, participant_removal};
+use crate::api::service::forward::{Call, Leader, status};
 use crate::observe::{concerns, findings};
 use crate::state::handle::Shared;
 use crate::state::input::Input;
@@ -37,7 +38,7 @@ impl ClusterService {
     async fn change<M, R>(
         &self,
         request: Request<M>,
-        change: impl FnOnce(&M) -> Result<Change, Failure>,
+        change: impl FnOnce(&M) -> Result<Change, ApiError>,
         remote: impl Fn(ClusterClient<Channel>, Request<M>) -> R,
     ) -> Result<Response<v1::MembersResponse>, Status>
     where
@@ -80,7 +81,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let own = findings::status_for(&self.shared, &Origin::of(request.metadata())).await;
         own.map(Response::new)
-            .ok_or_else(|| status(&self.shared, Failure::from(Code::Stopped)))
+            .ok_or_else(|| status(&self.shared, ApiError::from(Code::Stopped)))
     }
 
     type BackupStream = backup::Pieces;
@@ -248,7 +249,7 @@ impl Cluster for ClusterService {
                     replica,
                     address: address.to_string(),
                 }),
-                Err(error) => Err(Failure::new(Code::Malformed, error.to_string())),
+                Err(error) => Err(ApiError::new(Code::Malformed, error.to_string())),
             }
         };
         self.change(request, checked, |mut client, request| async move {
@@ -297,7 +298,7 @@ impl Cluster for ClusterService {
                 let detail = format!(
                     "the calling replica belongs to cluster {theirs:?}, this replica to {own:?}"
                 );
-                return Err(Failure::new(Code::WrongCluster, detail));
+                return Err(ApiError::new(Code::WrongCluster, detail));
             }
             let replica = replica_id(request.replica)?;
             let disk = ids::disk("disk", &request.disk)?;
@@ -305,7 +306,7 @@ impl Cluster for ClusterService {
             if request.feature_level_max < level {
                 let supported = request.feature_level_max;
                 let error = ReplicaError::FeatureLevel { level, supported };
-                return Err(Failure::new(Code::VersionTooOld, error.to_string()));
+                return Err(ApiError::new(Code::VersionTooOld, error.to_string()));
             }
             Ok(Change::Join { replica, disk })
         };
@@ -317,19 +318,19 @@ impl Cluster for ClusterService {
 }
 
 /// A replica may act only under the id in its certificate.
-fn check_id(origin: &Origin, replica: u64) -> Result<(), Failure> {
+fn check_id(origin: &Origin, replica: u64) -> Result<(), ApiError> {
     match origin.identity() {
         Some(caller) if !caller.is(Role::Replica, &replica.to_string()) => {
             let detail = format!("{caller} may not act as replica {replica}");
-            Err(Failure::new(Code::NotPermitted, detail))
+            Err(ApiError::new(Code::NotPermitted, detail))
         }
         _ => Ok(()),
     }
 }
 
-fn replica_id(replica: u64) -> Result<u64, Failure> {
+fn replica_id(replica: u64) -> Result<u64, ApiError> {
     match replica {
-        0 => Err(Failure::new(Code::Malformed, "replica ids start at 1")),
+        0 => Err(ApiError::new(Code::Malformed, "replica ids start at 1")),
         replica => Ok(replica),
     }
 }

@@ -11,10 +11,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use triumvir_transport::Origin;
 use triumvir_wire::v1::numbered_answer::Result as Answered;
-use triumvir_wire::{Code, Failure, limits, v1};
+use triumvir_wire::{ApiError, Code, limits, v1};
 
-use super::forward::{Call, refusal};
-use super::transactions::TransactionsService;
+use crate::api::service::Service;
+use crate::api::service::forward::{Call, refusal};
 use crate::state::handle::Shared;
 
 /// While this many commits of one stream are in progress, no further frame is read from the connection.
@@ -29,7 +29,7 @@ pub(super) type Answers = ReceiverStream<Result<v1::CommitAnswers, Status>>;
 /// A frame that is too large or has too many commits is refused, and no later frame is read. The commits in
 /// the refused frame get no answer: when all earlier commits are answered, the stream ends with an error.
 pub(super) fn serve(
-    service: TransactionsService,
+    service: Service,
     shared: Arc<Shared>,
     origin: Origin,
     frames: Streaming<v1::CommitFrame>,
@@ -45,7 +45,7 @@ pub(super) fn serve(
 }
 
 async fn answer(
-    service: &TransactionsService,
+    service: &Service,
     shared: &Shared,
     origin: &Origin,
     mut frames: Streaming<v1::CommitFrame>,
@@ -54,7 +54,7 @@ async fn answer(
     let mut in_progress = FuturesUnordered::new();
     let mut open = true;
     let mut refused = None;
-    let too_large = |detail| Status::from(Failure::new(Code::RequestTooLarge, detail));
+    let too_large = |detail| Status::from(ApiError::new(Code::RequestTooLarge, detail));
     while open || !in_progress.is_empty() {
         tokio::select! {
             frame = frames.next(), if open && in_progress.len() < IN_PROGRESS_MAX => match frame {
@@ -120,7 +120,7 @@ fn size(answer: &v1::NumberedAnswer) -> usize {
 }
 
 async fn commit(
-    service: &TransactionsService,
+    service: &Service,
     shared: &Shared,
     origin: &Origin,
     commit: v1::NumberedCommit,
@@ -136,8 +136,8 @@ async fn commit(
     };
     let call = Call::within(time, Code::OutcomeUnknown, origin.clone());
     let result = match request {
-        Some(request) => TransactionsService::commit(service, call, request).await,
-        None => Err(Failure::new(Code::Malformed, "a commit without a request")),
+        Some(request) => Service::commit(service, call, request).await,
+        None => Err(ApiError::new(Code::Malformed, "a commit without a request")),
     };
     let result = match result {
         Ok(response) => Answered::Response(response),

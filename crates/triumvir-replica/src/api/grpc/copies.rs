@@ -9,10 +9,10 @@ use triumvir_protocol::Record;
 use triumvir_transport::Origin;
 use triumvir_wire::v1::copies_server::Copies;
 use triumvir_wire::versions::JOURNAL_LEVEL;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
-use super::forward::status;
-use super::participants::{check_cluster, check_name};
+use crate::api::service::cluster::{check_cluster, check_name};
+use crate::api::service::forward::status;
 use crate::state::copies::{Contest, CopyCall};
 use crate::state::handle::Shared;
 use crate::state::input::Input;
@@ -83,7 +83,7 @@ impl Copies for CopiesService {
                     reply,
                 })))
             };
-            shared.ask(call).await.ok_or(Failure::from(Code::Stopped))
+            shared.ask(call).await.ok_or(ApiError::from(Code::Stopped))
         };
         let answer = contest.await.map_err(|failure| status(shared, failure))?;
         Ok(Response::new(answer))
@@ -109,12 +109,12 @@ impl Copies for CopiesService {
 }
 
 /// The announcement with texts that are short, and safe in a terminal.
-fn checked(mut copy: v1::AnnounceRequest) -> Result<v1::AnnounceRequest, Failure> {
+fn checked(mut copy: v1::AnnounceRequest) -> Result<v1::AnnounceRequest, ApiError> {
     let max = Record::NAME_MAX;
     for (field, text) in [("name", &copy.name), ("address", &copy.address)] {
         if text.is_empty() || text.len() > max || text.contains(char::is_control) {
             let detail = format!("`{field}` must have 1 to {max} bytes, and no control characters");
-            return Err(Failure::new(Code::Malformed, detail));
+            return Err(ApiError::new(Code::Malformed, detail));
         }
     }
     let texts = [

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 /// Refuses calls until the service is set, then forwards them to it.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ where
             // The servers that tonic generates are always ready, so `poll_ready` need not be called first.
             Some(service) => Box::pin(service.clone().call(request)),
             None => {
-                let refusal = Failure::new(Code::NoLeader, "replication has not started yet");
+                let refusal = ApiError::new(Code::NoLeader, "replication has not started yet");
                 let status = tonic::Status::from(refusal);
                 Box::pin(std::future::ready(Ok(status.into_http())))
             }

@@ -6,9 +6,9 @@ use tonic::{Request, Response, Status};
 use triumvir_wire::v1::journals_client::JournalsClient;
 use triumvir_wire::v1::journals_server::Journals;
 use triumvir_wire::v1::{self, JournalAction};
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
-use super::forward::{Call, Leader, status};
+use crate::api::service::forward::{Call, Leader, status};
 use crate::state::copies::CopyCall;
 use crate::state::handle::Shared;
 use crate::state::input::Input;
@@ -48,10 +48,10 @@ async fn order(
     shared: &Shared,
     mut call: Call,
     order: &v1::JournalOrder,
-) -> Result<v1::JournalAnswer, Failure> {
+) -> Result<v1::JournalAnswer, ApiError> {
     let action = match order.action() {
         JournalAction::Unspecified => {
-            return Err(Failure::new(Code::Malformed, "`action` is unknown"));
+            return Err(ApiError::new(Code::Malformed, "`action` is unknown"));
         }
         JournalAction::Inspect | JournalAction::List => None,
         JournalAction::GoOn => Some("go on with a new journal"),

@@ -1,39 +1,46 @@
-//! The gRPC services. They check requests, forward them to the leader, and give every error its code. They
-//! keep no state about transactions.
+//! The gRPC services. What they share with HTTP is in `service`.
 
 mod access;
-mod answer;
-mod attendance;
 mod backup;
 mod branches;
 mod cluster;
-mod commit;
 mod commit_many;
 mod copies;
-mod deadline;
 mod deferred;
-mod drain;
-mod forward;
-mod holds;
 mod journals;
-mod limited;
-mod losses;
-mod lost;
-mod members;
 mod outside;
-mod participant_removal;
 mod participants;
-mod registration;
 mod relay;
-mod saga_schedules;
-mod saga_service;
-mod saga_signals;
-mod saga_workers;
 mod sagas;
 mod server;
 mod transactions;
-mod watch;
 
-pub(crate) use forward::Call;
-pub(crate) use server::{Replication, serve};
-pub(crate) use transactions::TransactionsService;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status};
+use triumvir_wire::status::LEADER_METADATA;
+use triumvir_wire::{ApiError, Code};
+
+pub(crate) use self::server::{Replication, serve};
+use super::service::Service;
+use super::service::forward::{Call, status};
+
+impl Service {
+    fn call<M>(&self, request: &Request<M>, unanswered: Code) -> Call {
+        Call::new(
+            request.metadata(),
+            self.shared.config.call_timeout,
+            unanswered,
+        )
+    }
+
+    /// Builds the gRPC response. If this replica does not lead, the response names the leader.
+    fn answer<T>(&self, result: Result<T, ApiError>) -> Result<Response<T>, Status> {
+        let message = result.map_err(|failure| status(&self.shared, failure))?;
+        let mut response = Response::new(message);
+        let leader = self.shared.leader_address();
+        if let Some(Ok(leader)) = leader.map(MetadataValue::try_from) {
+            response.metadata_mut().insert(LEADER_METADATA, leader);
+        }
+        Ok(response)
+    }
+}

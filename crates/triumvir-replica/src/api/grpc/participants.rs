@@ -10,14 +10,14 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use triumvir_protocol::{Incarnation, LogMark, ParticipantId, Record};
-use triumvir_transport::{Origin, Role};
+use triumvir_transport::Origin;
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::v1::participants_server::Participants;
 use triumvir_wire::versions::Versions;
-use triumvir_wire::{Code, Failure, WireError, ids, v1};
+use triumvir_wire::{ApiError, Code, WireError, ids, v1};
 
-use super::forward::{Call, Leader, status};
-use super::registration;
+use crate::api::service::cluster::{check_cluster, check_name, registration};
+use crate::api::service::forward::{Call, Leader, status};
 use crate::state::handle::Shared;
 use crate::state::input::{Hello, Input, Opened, QueuedFrame, Report, SessionRefused};
 
@@ -45,7 +45,7 @@ impl ParticipantsService {
         &self,
         call: Call,
         request: v1::ReportEndedOtherwiseRequest,
-    ) -> Result<v1::ReportEndedOtherwiseResponse, Failure> {
+    ) -> Result<v1::ReportEndedOtherwiseResponse, ApiError> {
         let shared = &*self.shared;
         check_cluster(&self.shared, &request.cluster)?;
         check_name(&call.origin, &request.participant)?;
@@ -55,7 +55,7 @@ impl ParticipantsService {
         let local = || async move {
             let name = &request.participant;
             let Some(participant) = shared.view().directory.id(name) else {
-                return Some(Err(Failure::new(
+                return Some(Err(ApiError::new(
                     Code::UnknownParticipant,
                     format!("{name:?}"),
                 )));
@@ -66,7 +66,7 @@ impl ParticipantsService {
                 how: how.clone(),
             };
             if let Err(error) = record.check() {
-                return Some(Err(Failure::new(Code::Malformed, error.to_string())));
+                return Some(Err(ApiError::new(Code::Malformed, error.to_string())));
             }
             let how = how.clone();
             let input = |reply| Input::EndedOtherwise {
@@ -91,7 +91,7 @@ impl ParticipantsService {
         &self,
         call: Call,
         request: v1::ReportActionRequest,
-    ) -> Result<v1::ReportActionResponse, Failure> {
+    ) -> Result<v1::ReportActionResponse, ApiError> {
         let shared = &*self.shared;
         check_cluster(&self.shared, &request.cluster)?;
         check_name(&call.origin, &request.participant)?;
@@ -111,7 +111,7 @@ impl ParticipantsService {
         call.at_leader(shared, local, remote).await
     }
 
-    fn hello(&self, frame: &v1::ParticipantFrame) -> Result<Hello, Failure> {
+    fn hello(&self, frame: &v1::ParticipantFrame) -> Result<Hello, ApiError> {
         let hello = frame
             .hello
             .as_ref()
@@ -139,7 +139,7 @@ impl ParticipantsService {
         hello: Hello,
         program: &str,
         frames: &Frames,
-    ) -> Result<Opened, Failure> {
+    ) -> Result<Opened, ApiError> {
         let until = Instant::now() + APPLY_TIME;
         let mut view = self.shared.view.clone();
         loop {
@@ -167,7 +167,7 @@ impl ParticipantsService {
                     reply,
                 })
                 .await;
-            match opened.ok_or(Failure::from(Code::Stopped))? {
+            match opened.ok_or(ApiError::from(Code::Stopped))? {
                 Ok(opened) => return Ok(opened),
                 Err(SessionRefused::Unknown) => {}
                 Err(refusal) => return Err(session_refused(refusal)),
@@ -263,35 +263,14 @@ impl ParticipantsService {
     }
 }
 
-/// A participant may act only under the name in its certificate.
-pub(super) fn check_name(origin: &Origin, name: &str) -> Result<(), Failure> {
-    match origin.identity() {
-        Some(caller) if !caller.is(Role::Participant, name) => {
-            let detail = format!("{caller} may not act as participant {name}");
-            Err(Failure::new(Code::NotPermitted, detail))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Refuses a participant of another cluster.
-pub(super) fn check_cluster(shared: &Shared, cluster: &str) -> Result<(), Failure> {
-    let own = &shared.config.cluster;
-    if cluster != own {
-        let detail = format!("the participant belongs to {cluster:?}, this replica to {own:?}");
-        return Err(Failure::new(Code::WrongCluster, detail));
-    }
-    Ok(())
-}
-
-fn session_refused(refusal: SessionRefused) -> Failure {
+fn session_refused(refusal: SessionRefused) -> ApiError {
     match refusal {
-        SessionRefused::Unknown => Failure::from(Code::NotRegistered),
-        SessionRefused::OtherDisk => Failure::from(Code::OtherDisk),
-        SessionRefused::Superseded => Failure::from(Code::Superseded),
-        SessionRefused::Replaced => Failure::from(Code::DiskReplaced),
-        SessionRefused::Removed => Failure::from(Code::ParticipantRemoved),
-        SessionRefused::Draining => Failure::from(Code::Draining),
+        SessionRefused::Unknown => ApiError::from(Code::NotRegistered),
+        SessionRefused::OtherDisk => ApiError::from(Code::OtherDisk),
+        SessionRefused::Superseded => ApiError::from(Code::Superseded),
+        SessionRefused::Replaced => ApiError::from(Code::DiskReplaced),
+        SessionRefused::Removed => ApiError::from(Code::ParticipantRemoved),
+        SessionRefused::Draining => ApiError::from(Code::Draining),
     }
 }
 
@@ -345,7 +324,7 @@ impl Participants for ParticipantsService {
         let first = match timeout(HELLO_TIME, incoming.message()).await {
             Ok(first) => first?.unwrap_or_default(),
             Err(_) => {
-                return Err(fail(Failure::new(
+                return Err(fail(ApiError::new(
                     Code::Malformed,
                     "the participant sent no hello in time",
                 )));

@@ -32,9 +32,8 @@ use super::deferred::DeferredService;
 use super::journals::JournalsService;
 use super::participants::ParticipantsService;
 use super::relay::Relay;
-use super::transactions::TransactionsService;
 use crate::ReplicaError;
-use crate::api::begin::Beginner;
+use crate::api::service::Service;
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -60,19 +59,19 @@ pub(crate) fn serve(
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1();
-    let transactions = TransactionsServer::new(TransactionsService::new(shared.clone()))
+    let transactions = TransactionsServer::new(Service::new(shared.clone()))
         .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
         .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
-    let outside = OutsideServer::new(TransactionsService::new(shared.clone()))
+    let outside = OutsideServer::new(Service::new(shared.clone()))
         .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
         .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
-    let sagas = SagasServer::new(TransactionsService::new(shared.clone()))
+    let sagas = SagasServer::new(Service::new(shared.clone()))
         .max_decoding_message_size(limits::REQUEST_BYTES_MAX * 2)
         .max_encoding_message_size(limits::RESPONSE_BYTES_MAX);
     let participants = ParticipantsServer::new(ParticipantsService::new(shared.clone()))
         .max_decoding_message_size(limits::FRAME_BYTES_MAX)
         .max_encoding_message_size(limits::FRAME_BYTES_MAX);
-    let branches = BranchesServer::new(Beginner::new(shared.clone()));
+    let branches = BranchesServer::new(Service::new(shared.clone()));
     let copies = CopiesServer::new(CopiesService::new(shared.clone()));
     let journals = JournalsServer::new(JournalsService::new(shared.clone()));
     let cluster = ClusterServer::new(ClusterService::new(shared.clone()));

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use triumvir_protocol::TxnId;
 use triumvir_wire::sagas::AttemptView;
-use triumvir_wire::{Code, Failure, ids, message, v1};
+use triumvir_wire::{ApiError, Code, ids, message, v1};
 
 use super::problem::{Problem, Retry};
 
@@ -143,7 +143,7 @@ pub(super) fn committed(
     match outcome.decision() {
         v1::Decision::Commit => {}
         v1::Decision::Abort => return Err(Problem::aborted(cause(outcome.cause))),
-        v1::Decision::Unspecified => return Err(Failure::from(Code::OutcomeUnknown).into()),
+        v1::Decision::Unspecified => return Err(ApiError::from(Code::OutcomeUnknown).into()),
     }
     let json = |part: v1::PartResult| {
         let text = String::from_utf8(part.results.into()).ok();
@@ -169,13 +169,13 @@ pub(super) fn committed(
 pub(super) fn aborted(response: v1::OutcomeResponse) -> Result<Json<Ended>, Problem> {
     check_ended_as_decided(&response.ended_otherwise)?;
     if response.state() == v1::State::Expired {
-        return Err(Failure::from(Code::IdExpired).into());
+        return Err(ApiError::from(Code::IdExpired).into());
     }
     let Some(outcome) = response.outcome else {
-        return Err(Failure::from(Code::OutcomeUnknown).into());
+        return Err(ApiError::from(Code::OutcomeUnknown).into());
     };
     if outcome.decision() == v1::Decision::Commit {
-        let failure = Failure::from(Code::TooLateToAbort);
+        let failure = ApiError::from(Code::TooLateToAbort);
         return Err(Problem::new(StatusCode::CONFLICT, &failure, Retry::No));
     }
     let aborted = Ended::aborted(&response.txn, outcome.cause);
@@ -196,7 +196,7 @@ fn check_ended_as_decided(parts: &[v1::EndedOtherwise]) -> Result<(), Problem> {
     }
     let text = |part: &v1::EndedOtherwise| format!("{}: {}", part.participant, part.how);
     let detail = parts.iter().map(text).collect::<Vec<_>>().join("; ");
-    Err(Failure::new(Code::EndedOtherwise, detail).into())
+    Err(ApiError::new(Code::EndedOtherwise, detail).into())
 }
 
 pub(super) fn described(description: v1::TransactionDescription) -> Json<Transaction> {

@@ -82,6 +82,8 @@ struct Renewal {
 #[serde(deny_unknown_fields)]
 struct Heartbeat {
     attempt: String,
+    #[serde(default)]
+    number: u64,
     #[serde(default, deserialize_with = "even_null")]
     progress: Option<Box<RawValue>>,
 }
@@ -196,6 +198,7 @@ pub(super) async fn heartbeat(
     let request = v1::HeartbeatRequest {
         kind: named(path)?.kind,
         txn: ids::txn_bytes(requests::txn("attempt", &asked.attempt)?),
+        number: asked.number,
         progress: asked.progress.map(|json| json.get().into()),
     };
     let answer = api

@@ -35,8 +35,7 @@ pub(super) async fn hold(
     body: Body,
 ) -> Result<impl IntoResponse, Problem> {
     let body = api.body(&headers, body).await?;
-    let asked: Asked =
-        serde_json::from_slice(&body).map_err(|error| Problem::malformed(error.to_string()))?;
+    let asked: Asked = serde_json::from_slice(&body)?;
     if asked.at_most_millis == Some(0) {
         return Err(Problem::malformed("`at_most_millis` must be at least 1"));
     }

@@ -12,7 +12,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
-use triumvir_wire::{Code, Failure, host};
+use triumvir_wire::{ApiError, Code, host};
 
 use super::problem::{Problem, Retry};
 use crate::Config;
@@ -72,7 +72,7 @@ pub(super) async fn check(
     if let Some(other) = named.find(|named| !hosts.allows(named)) {
         let other = String::from_utf8_lossy(other);
         let detail = format!("{other} is not a name of this replica");
-        let failure = Failure::new(Code::NotPermitted, detail);
+        let failure = ApiError::new(Code::NotPermitted, detail);
         let problem = Problem::new(StatusCode::MISDIRECTED_REQUEST, &failure, Retry::No);
         return Err(problem
             .next("use the address of the replica, or add the name to its setting `http_hosts`"));

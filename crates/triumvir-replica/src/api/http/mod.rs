@@ -3,6 +3,7 @@
 
 mod answers;
 mod claims;
+mod clock;
 mod cluster;
 mod holds;
 mod host;
@@ -16,6 +17,7 @@ mod schedules;
 mod server;
 mod steps;
 mod transactions;
+mod turns;
 mod watch;
 
 pub(crate) use routes::{metrics_routes, routes};

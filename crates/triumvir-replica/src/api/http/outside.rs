@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use triumvir_transport::Origin;
 use triumvir_wire::outside::OutsideView;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
 use super::answers::Json;
 use super::problem::Problem;
@@ -158,7 +158,7 @@ pub(super) async fn owed(
     let call = api.call(origin, Code::NoAnswer);
     let owed = api.service.owed(call, request).await?;
     let id = |txn: &Bytes| Ok(ids::txn("txn", txn)?.to_string());
-    let listed: Result<Vec<_>, Failure> = owed.txns.iter().map(id).collect();
+    let listed: Result<Vec<_>, ApiError> = owed.txns.iter().map(id).collect();
     let answer = json!({ "ids": listed?, "more": owed.more });
     Ok(Json(StatusCode::OK, answer))
 }

@@ -71,7 +71,11 @@ fn refused(refusal: NotAdmitted, has_token: bool) -> Response {
         }
         NotAdmitted::Other(failure) => return Problem::from(failure.clone()).into_response(),
     };
-    let mut problem = Problem::new(status, &refusal.into(), Retry::No);
+    let mut problem = Problem::new(
+        status,
+        &triumvir_wire::Failure::from(refusal).into(),
+        Retry::No,
+    );
     if status == StatusCode::UNAUTHORIZED {
         problem = problem.next("send a valid token, in the header `Authorization: Bearer TOKEN`");
     }

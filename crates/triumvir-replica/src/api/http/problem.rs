@@ -5,7 +5,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use triumvir_wire::document::prepared::NOT_PREPARED;
-use triumvir_wire::{Applied, Code, Failure};
+use triumvir_wire::{ApiError, Applied, Code, Reason};
 
 /// How a client may retry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -21,13 +21,20 @@ pub(super) enum Retry {
 
 /// The body of an error response.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub(super) struct Problem {
+pub(super) struct Problem(Box<Fields>);
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+struct Fields {
     #[serde(skip)]
     http: StatusCode,
     title: &'static str,
     status: u16,
     detail: String,
     code: &'static str,
+    reason: Box<str>,
+    /// The name or value that this version does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    field: Option<Box<str>>,
     /// `not-applied`, `applied` or `unknown`.
     applied: &'static str,
     retry: Retry,
@@ -35,12 +42,12 @@ pub(super) struct Problem {
     next: &'static str,
     /// Why the transaction was aborted, if it was.
     #[serde(skip_serializing_if = "Option::is_none")]
-    cause: Option<Box<super::answers::Cause>>,
+    cause: Option<super::answers::Cause>,
 }
 
 impl Problem {
-    pub(super) fn new(http: StatusCode, failure: &Failure, retry: Retry) -> Self {
-        Self {
+    pub(super) fn new(http: StatusCode, failure: &ApiError, retry: Retry) -> Self {
+        Self(Box::new(Fields {
             http,
             title: failure.code.title(),
             status: http.as_u16(),
@@ -50,12 +57,14 @@ impl Problem {
             retry,
             next: failure.code.next(),
             cause: None,
-        }
+            reason: failure.reason.as_str().into(),
+            field: None,
+        }))
     }
 
     /// An invalid request. `detail` names the field.
     pub(super) fn malformed(detail: impl Into<String>) -> Self {
-        Self::from(Failure::new(Code::Malformed, detail))
+        Self::from(ApiError::new(Code::Malformed, detail))
     }
 
     /// The transaction was aborted.
@@ -64,27 +73,49 @@ impl Problem {
             Some(NOT_PREPARED) => Applied::Unknown,
             _ => Applied::NotApplied,
         };
-        let failure = Failure::new(Code::Aborted, cause.text.clone()).with_applied(applied);
+        let failure = ApiError::new(Code::Aborted, cause.text.clone()).with_applied(applied);
         let retry = match cause.retryable {
             true => Retry::NewTransaction,
             false => Retry::No,
         };
-        Self {
-            cause: Some(Box::new(cause)),
-            ..Self::new(StatusCode::CONFLICT, &failure, retry)
-        }
+        let mut problem = Self::new(StatusCode::CONFLICT, &failure, retry);
+        problem.0.cause = Some(cause);
+        problem
     }
 
     #[must_use]
-    pub(super) fn next(self, next: &'static str) -> Self {
-        Self { next, ..self }
+    pub(super) fn next(mut self, next: &'static str) -> Self {
+        self.0.next = next;
+        self
+    }
+}
+
+/// serde tells only in its text which name it does not know. A client needs that to recognise an older replica.
+impl From<serde_json::Error> for Problem {
+    fn from(error: serde_json::Error) -> Self {
+        let text = error.to_string();
+        let mut problem = Self::malformed(&text);
+        let mut pieces = text.split('`');
+        problem.0.reason = match pieces.next() {
+            Some("unknown field ") => "unknown-field".into(),
+            Some("unknown variant ") => "unknown-variant".into(),
+            _ => return problem,
+        };
+        problem.0.field = pieces.next().map(Into::into);
+        problem
+    }
+}
+
+impl From<triumvir_wire::Failure> for Problem {
+    fn from(failure: triumvir_wire::Failure) -> Self {
+        ApiError::from(failure).into()
     }
 }
 
 /// Chooses the HTTP status and the advice about retries. The table in docs/use/http.md says the same:
 /// change both.
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Self {
+impl From<ApiError> for Problem {
+    fn from(failure: ApiError) -> Self {
         let (status, retry) = match failure.code {
             Code::IdExpired | Code::CommitsForgotten => (StatusCode::GONE, Retry::No),
             Code::EndedOtherwise => (StatusCode::INTERNAL_SERVER_ERROR, Retry::No),
@@ -117,8 +148,8 @@ impl IntoResponse for Problem {
         let mut body = serde_json::to_vec(&self).expect("text is JSON");
         body.push(b'\n');
         let kind = [(header::CONTENT_TYPE, "application/problem+json")];
-        let mut response = (self.http, kind, body).into_response();
-        if self.retry == Retry::SameRequest && self.http != StatusCode::GATEWAY_TIMEOUT {
+        let mut response = (self.0.http, kind, body).into_response();
+        if self.0.retry == Retry::SameRequest && self.0.http != StatusCode::GATEWAY_TIMEOUT {
             let second = HeaderValue::from_static("1");
             response.headers_mut().insert(header::RETRY_AFTER, second);
         }
@@ -127,14 +158,15 @@ impl IntoResponse for Problem {
 }
 
 pub(super) async fn not_found(uri: Uri) -> Problem {
-    let failure = Failure::new(Code::Malformed, format!("{} does not exist", uri.path()));
+    let failure = ApiError::new(Code::Malformed, format!("{} does not exist", uri.path()))
+        .because(Reason::of("unknown-path"));
     Problem::new(StatusCode::NOT_FOUND, &failure, Retry::No)
         .next("see /v1/openapi.json for all paths and methods")
 }
 
 pub(super) async fn method_not_allowed(method: Method, uri: Uri) -> Problem {
     let detail = format!("{} does not support {method}", uri.path());
-    let failure = Failure::new(Code::Malformed, detail);
+    let failure = ApiError::new(Code::Malformed, detail);
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, &failure, Retry::No)
         .next("see /v1/openapi.json for all paths and methods")
 }
@@ -152,7 +184,7 @@ mod tests {
                 text: String::new(),
                 retryable: false,
             };
-            Problem::aborted(cause).applied
+            Problem::aborted(cause).0.applied
         };
         assert_eq!(applied("not-prepared"), "unknown");
         assert_eq!(applied("minimum"), "not-applied");
@@ -162,9 +194,9 @@ mod tests {
     fn no_error_looks_like_success_and_an_unknown_outcome_never_asks_for_a_new_transaction() {
         for code in Code::all() {
             for applied in [Applied::NotApplied, Applied::Unknown] {
-                let problem = Problem::from(Failure::from(*code).with_applied(applied));
-                assert!(problem.status >= 400, "{code}");
-                assert_ne!(problem.retry, Retry::NewTransaction, "{code}");
+                let problem = Problem::from(ApiError::from(*code).with_applied(applied));
+                assert!(problem.0.status >= 400, "{code}");
+                assert_ne!(problem.0.retry, Retry::NewTransaction, "{code}");
                 let settled = [
                     Code::IdExpired,
                     Code::EndedOtherwise,
@@ -172,7 +204,10 @@ mod tests {
                     Code::HoldEnded,
                 ];
                 if applied == Applied::Unknown && !settled.contains(code) {
-                    assert_eq!((problem.status, problem.retry), (504, Retry::SameRequest));
+                    assert_eq!(
+                        (problem.0.status, problem.0.retry),
+                        (504, Retry::SameRequest)
+                    );
                 }
             }
         }

@@ -11,7 +11,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use triumvir_protocol::TxnId;
 use triumvir_wire::document::Object;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 use uuid::Uuid;
 
 use super::problem::{Problem, Retry};
@@ -110,14 +110,14 @@ impl<'a, T: Deserialize<'a>> Visitor<'a> for Fields<PhantomData<T>> {
 pub(super) async fn body(headers: &HeaderMap, body: Body, max: usize) -> Result<Bytes, Problem> {
     let body = axum::body::to_bytes(body, max).await.map_err(|_| {
         let detail = format!("the body has more than {max} bytes or is incomplete");
-        Problem::from(Failure::new(Code::RequestTooLarge, detail))
+        Problem::from(ApiError::new(Code::RequestTooLarge, detail))
     })?;
     let kind = headers.get(header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim();
     if !body.is_empty() && !kind.eq_ignore_ascii_case("application/json") {
         let detail = "the header Content-Type must be application/json";
-        let failure = Failure::new(Code::Malformed, detail);
+        let failure = ApiError::new(Code::Malformed, detail);
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         return Err(Problem::new(status, &failure, Retry::No));
     }
@@ -129,7 +129,7 @@ pub(super) fn optional<T: Default + for<'a> Deserialize<'a>>(body: &[u8]) -> Res
     if body.is_empty() {
         return Ok(T::default());
     }
-    serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))
+    serde_json::from_slice(body).map_err(Problem::from)
 }
 
 /// Parses the transaction id in a path or a field.
@@ -155,8 +155,7 @@ pub(super) fn commit(
     txn: TxnId,
     body: &[u8],
 ) -> Result<(v1::CommitRequest, Vec<String>, Option<Step>), Problem> {
-    let read: Commit<'_> =
-        serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))?;
+    let read: Commit<'_> = serde_json::from_slice(body)?;
     let first_attempt = read.first_attempt.as_deref();
     let first_attempt = first_attempt.map(|id| self::txn("first_attempt", id));
     if read.parts.is_none() && read.outside.is_empty() {

@@ -10,11 +10,12 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
 use metrics_exporter_prometheus::PrometheusHandle;
+use triumvir_wire::sagas::MARKERS_JSON;
 
 use super::permit::permit;
 use super::problem;
 use super::transactions::{self, Api};
-use super::{claims, cluster, holds, host, outside, sagas, schedules, watch};
+use super::{claims, clock, cluster, holds, host, outside, sagas, schedules, turns, watch};
 use crate::observe::health;
 use crate::state::handle::Shared;
 
@@ -50,7 +51,10 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/transactions/{id}/commit", post(transactions::commit))
         .route("/v1/transactions/{id}/abort", post(transactions::abort))
         .route("/v1/cluster", get(cluster::describe))
-        .route("/v1/openapi.json", get(openapi))
+        .route("/v1/openapi.json", get(async || json(OPENAPI)))
+        .route("/v1/markers", get(async || json(MARKERS_JSON)))
+        .route("/v1/clock", post(clock::advance))
+        .route("/v1/turns/{id}", put(turns::take).delete(turns::end))
         .route("/v1/holds", post(holds::hold))
         .route("/v1/holds/{id}", delete(holds::end))
         .route("/v1/outside", get(outside::list))
@@ -95,8 +99,8 @@ pub(crate) fn metrics_routes(shared: Arc<Shared>, metrics: Option<PrometheusHand
         .with_state(Http { shared, metrics })
 }
 
-async fn openapi() -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
+fn json(text: &'static str) -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], text)
 }
 
 async fn render(State(http): State<Http>) -> Response {

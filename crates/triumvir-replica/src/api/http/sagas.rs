@@ -18,7 +18,7 @@ use super::answers::Json;
 use super::problem::Problem;
 use super::requests::{self, Fields};
 use super::transactions::Api;
-use crate::api::grpc::Call;
+use crate::api::service::Call;
 
 pub(super) type Segments = Result<Path<Named>, PathRejection>;
 type Described = Result<Json<Saga>, Problem>;
@@ -379,7 +379,7 @@ pub(super) fn required<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Pro
             "the request needs a JSON body, at least {}",
         ));
     }
-    serde_json::from_slice(body).map_err(|error| Problem::malformed(error.to_string()))
+    serde_json::from_slice(body).map_err(Problem::from)
 }
 
 fn described(api: &Api, saga: v1::SagaDescription) -> Json<Saga> {

@@ -33,12 +33,13 @@ struct Child {
 
 /// Why an attempt of a saga is aborted.
 #[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 pub(super) enum Release {
     Refused(String),
     Error(String),
     Stuck(String),
     Fatal(String),
+    TookEffect(String),
     Later(Fields<Later>),
 }
 
@@ -103,6 +104,7 @@ impl From<Release> for v1::SagaRelease {
             Release::Refused(why) => Why::Refused(why),
             Release::Error(why) => Why::Error(why),
             Release::Stuck(why) => Why::Stuck(why),
+            Release::TookEffect(why) => Why::TookEffect(why),
             Release::Fatal(why) => Why::Fatal(why),
             Release::Later(Fields(later)) => Why::Later(v1::SagaLater {
                 after_millis: later.after_millis,

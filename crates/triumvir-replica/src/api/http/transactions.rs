@@ -14,24 +14,22 @@ use triumvir_wire::{Code, ids, v1};
 use super::answers::{self, Json};
 use super::problem::Problem;
 use super::requests;
-use crate::api::begin::{Beginner, Begun};
-use crate::api::grpc::{Call, TransactionsService};
+use crate::api::service::begin::Begun;
+use crate::api::service::{Call, Service};
 use crate::state::handle::Shared;
 
 const PREPARE_NOTHING: &str = "prepare nothing; ask for an id again once the participant is back";
 
 #[derive(Clone)]
 pub(super) struct Api {
-    beginner: Beginner,
     pub(super) shared: Arc<Shared>,
-    pub(super) service: TransactionsService,
+    pub(super) service: Service,
 }
 
 impl Api {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
-            service: TransactionsService::new(shared.clone()),
-            beginner: Beginner::new(shared.clone()),
+            service: Service::new(shared.clone()),
             shared,
         }
     }
@@ -67,7 +65,7 @@ pub(super) async fn begin(
         .map(|id| requests::txn("id", id))
         .transpose()?;
     let begun = api
-        .beginner
+        .service
         .begin(txn, asked.participants, asked.commit_follows)
         .await;
     let begun = begun.map_err(|failure| match failure.code {

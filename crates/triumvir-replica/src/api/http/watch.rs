@@ -17,7 +17,7 @@ use futures::{Stream, StreamExt as _, future, stream};
 use tokio::time::{Instant, sleep};
 use triumvir_protocol::TxnId;
 use triumvir_transport::Origin;
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 use super::answers::{self, Ended};
 use super::problem::Problem;
@@ -82,16 +82,16 @@ async fn place(shared: &Shared, after: Option<TxnId>) -> Result<Option<(u64, Txn
             match shared.ask(find).await {
                 Some(CommitPlace::Found { position, txn }) => return Ok(Some((position, txn))),
                 Some(CommitPlace::Forgotten) => {
-                    return Err(Failure::from(Code::CommitsForgotten).into());
+                    return Err(ApiError::from(Code::CommitsForgotten).into());
                 }
                 Some(CommitPlace::Unknown) => {}
-                None => return Err(Failure::from(Code::NoAnswer).into()),
+                None => return Err(ApiError::from(Code::NoAnswer).into()),
             }
         }
         if Instant::now() >= deadline {
             let reason = "this replica knows no commit with the id of the last event";
             return match is_ready {
-                true => Err(Failure::new(Code::NoAnswer, reason).into()),
+                true => Err(ApiError::new(Code::NoAnswer, reason).into()),
                 false => Ok(None),
             };
         }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use triumvir_protocol::{Horizon, ParticipantId, Registration};
 use triumvir_transport::Origin;
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 use crate::observe::metrics;
 use crate::owner::context::Context;
@@ -41,7 +41,7 @@ struct Hold {
     /// Batches with lower numbers were proposed before the hold.
     batch: u64,
     /// The caller that waits until readers see every earlier commit.
-    reply: Option<oneshot::Sender<Result<(), Failure>>>,
+    reply: Option<oneshot::Sender<Result<(), ApiError>>>,
 }
 
 /// Why readers do not see every earlier commit yet.
@@ -77,19 +77,19 @@ impl Holds {
             return;
         }
         let refusal = if cx.config.hold_max.is_zero() {
-            Failure::new(Code::CannotHold, "the replicas run with --hold-max 0s")
+            ApiError::new(Code::CannotHold, "the replicas run with --hold-max 0s")
         } else if cx.shutdown.is_draining() {
-            Failure::from(Code::Draining)
+            ApiError::from(Code::Draining)
         } else if cx.decisions.past().bound != Horizon::default() {
             // They do so among themselves, and this leader does not see when.
             let what = "participants may still end transactions from before the cluster was restored, until `triumvir \
                         backup close`";
-            Failure::new(Code::CannotHold, what)
+            ApiError::new(Code::CannotHold, what)
         } else if let Err(unknown) = check_names(cx, &call.participants) {
             // Without waiting for the holds before it.
             unknown
         } else if self.waiting.len() >= WAITING_MAX {
-            Failure::new(Code::CannotHold, "too many callers wait for this")
+            ApiError::new(Code::CannotHold, "too many callers wait for this")
         } else {
             match &mut self.current {
                 // The call is repeated.
@@ -163,28 +163,31 @@ impl Holds {
     }
 }
 
-fn check_names(cx: &Context<'_>, names: &[String]) -> Result<(), Failure> {
+fn check_names(cx: &Context<'_>, names: &[String]) -> Result<(), ApiError> {
     let known = cx.decisions.participants();
     let is_current = |name: &&String| {
         let mut own = known.values().filter(|own| *own.name == ***name);
         own.any(Registration::is_current)
     };
     match names.iter().find(|name| !is_current(name)) {
-        Some(name) => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
+        Some(name) => Err(ApiError::new(Code::UnknownParticipant, format!("{name:?}"))),
         None => Ok(()),
     }
 }
 
 /// The participants with these names. A former one whose folder was lost is among them until its commits are in
 /// the database, which it shares with its successor.
-fn participants_to_hold(cx: &Context<'_>, names: &[String]) -> Result<Vec<ParticipantId>, Failure> {
+fn participants_to_hold(
+    cx: &Context<'_>,
+    names: &[String],
+) -> Result<Vec<ParticipantId>, ApiError> {
     check_names(cx, names)?;
     let known = cx.decisions.participants();
     let named = |own: &Registration| names.iter().any(|name| **name == *own.name);
     let participants = known.iter().filter(|(_, own)| !own.removed && named(own));
     let participants: Vec<_> = participants.map(|(id, _)| *id).collect();
     match obstacle(cx, &participants) {
-        Some(Obstacle { lasts: true, what }) => Err(Failure::new(Code::CannotHold, what)),
+        Some(Obstacle { lasts: true, what }) => Err(ApiError::new(Code::CannotHold, what)),
         _ => Ok(participants),
     }
 }
@@ -208,7 +211,7 @@ fn still_stands(cx: &Context<'_>, hold: &mut Hold) -> bool {
     match obstacle {
         None => reply.send(Ok(())).is_ok(),
         Some(obstacle) if obstacle.lasts || is_over => {
-            let _ = reply.send(Err(Failure::new(Code::CannotHold, obstacle.what)));
+            let _ = reply.send(Err(ApiError::new(Code::CannotHold, obstacle.what)));
             false
         }
         Some(_) => {

@@ -12,7 +12,6 @@ use triumvir_wire::versions::LINEAGE_LEVEL;
 
 use crate::owner::context::Context;
 use crate::state::input::{Input, RegisterCall};
-use crate::state::outside::OutsideCall;
 use crate::time::clock::own_millis;
 
 /// How long a replica that has started waits for all participants, once the cluster has a leader. They try to connect
@@ -61,11 +60,7 @@ impl Lineage {
                 self.ahead.push(call);
                 return None;
             }
-            Input::Commit(ref call) => (call.submission.txn, false),
-            Input::Outside(ref call) => match &**call {
-                OutsideCall::Claim(call) => (call.txn, false),
-                _ => return Some(input),
-            },
+            Input::Commit(ref call) => (call.txn, false),
             Input::Saga(ref call) => match call.txn() {
                 Some(txn) => (txn, false),
                 None => return Some(input),

@@ -11,7 +11,7 @@ use triumvir_protocol::{
     Answer, Decision, Digest, DiskId, Incarnation, LostPoll, Message, NotClosed, NotDecided,
     ParticipantId, ParticipantKind, Polled, Record, Register, Request, Terms, TxnId, close_restore,
 };
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
 use super::audit::Audit;
 use super::registrations::Registrations;
@@ -224,7 +224,7 @@ impl Restores {
                 }
                 Ok(Step::Remove(missing)) => self.remove_missing(cx, audit, call, &missing),
                 Err(why) => {
-                    let refusal = Failure::new(Code::RestoreUndecided, why);
+                    let refusal = ApiError::new(Code::RestoreUndecided, why);
                     let _ = call.reply.send(Err(refusal));
                 }
             }

@@ -12,7 +12,8 @@ use triumvir_protocol::{Decision, Decisions, ParticipantId, Phase, RecordState, 
 
 use crate::named_ids;
 use crate::owner::context::Context;
-use crate::state::input::{Answered, CommitCall, Prepared};
+use crate::state::commit::Commit;
+use crate::state::input::{Answered, Prepared};
 
 /// Calls that wait until participants have answered.
 #[derive(Default)]
@@ -32,7 +33,7 @@ pub(crate) struct Question {
 
 #[derive(Debug)]
 enum Call {
-    Commit(CommitCall),
+    Commit(Box<Commit>),
     /// An abort of a transaction that is forgotten.
     Abort(oneshot::Sender<Answered>),
 }
@@ -42,9 +43,12 @@ impl Unclaimed {
     pub(crate) fn ask_before_commit(
         &mut self,
         cx: &mut Context<'_>,
-        call: CommitCall,
-    ) -> Option<CommitCall> {
-        let (txn, listed) = (call.submission.txn, &call.submission.terms.participants);
+        call: Box<Commit>,
+    ) -> Option<Box<Commit>> {
+        let Some(submission) = &call.submission else {
+            return Some(call);
+        };
+        let (txn, listed) = (call.txn, &submission.terms.participants);
         let committed = match cx.decisions.record_state(txn) {
             RecordState::Forgotten => true,
             RecordState::Ended(ended) => ended.outcome == Decision::Commit,
@@ -155,7 +159,7 @@ impl Question {
 
     /// Answers the client, or returns its call if the commit may go on. `is_known` says whether the transaction has a
     /// record or is in flight.
-    pub(crate) fn answer(self, decisions: &Decisions, is_known: bool) -> Option<CommitCall> {
+    pub(crate) fn answer(self, decisions: &Decisions, is_known: bool) -> Option<Box<Commit>> {
         let Self {
             txn, call, found, ..
         } = self;
@@ -172,7 +176,7 @@ impl Question {
     }
 }
 
-fn commit(call: Call) -> Option<CommitCall> {
+fn commit(call: Call) -> Option<Box<Commit>> {
     match call {
         Call::Commit(call) => Some(call),
         Call::Abort(_) => None,

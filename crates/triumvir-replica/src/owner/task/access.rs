@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use triumvir_protocol::sagas::SagaName;
 use triumvir_protocol::{TxnId, Verdict};
 use triumvir_transport::{Identity, Origin};
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 use super::Owner;
 use crate::state::sagas::permit;
@@ -19,7 +19,7 @@ pub(super) struct Admitted {
 
 impl Owner {
     /// Admits a call. The check stays true for as long as the caller keeps the result.
-    pub(super) fn on_access(&mut self, txn: TxnId, origin: Origin) -> Result<Arc<()>, Failure> {
+    pub(super) fn on_access(&mut self, txn: TxnId, origin: Origin) -> Result<Arc<()>, ApiError> {
         self.check_access(txn, &origin)?;
         let kept = Arc::new(());
         let call = Arc::downgrade(&kept);
@@ -29,7 +29,7 @@ impl Owner {
     }
 
     /// Refuses a start or a signal in a transaction that a client without the permission for `saga` is ending already.
-    pub(super) fn check_tie(&self, txn: TxnId, saga: &SagaName) -> Result<(), Failure> {
+    pub(super) fn check_tie(&self, txn: TxnId, saga: &SagaName) -> Result<(), ApiError> {
         let admitted = self.admitted.iter();
         let admitted = admitted.filter(|one| one.txn == txn && one.call.strong_count() > 0);
         let committing = self.limited_clients.get(&txn).map(|uri| &**uri);
@@ -38,7 +38,7 @@ impl Owner {
         match clients.find(|client| client.check_use(&format!("saga.{}", saga.kind())).is_err()) {
             Some(client) => {
                 let detail = format!("{saga}: {client} has asked to end the transaction {txn}");
-                Err(Failure::new(Code::SagaConflict, detail))
+                Err(ApiError::new(Code::SagaConflict, detail))
             }
             None => Ok(()),
         }
@@ -46,7 +46,7 @@ impl Owner {
 
     /// The attempt of a saga needs the permission of its workers. A transaction that starts or signals sagas needs
     /// the permission for that. Another client's transaction that is under way needs all its participants.
-    fn check_access(&self, txn: TxnId, origin: &Origin) -> Result<(), Failure> {
+    fn check_access(&self, txn: TxnId, origin: &Origin) -> Result<(), ApiError> {
         let sagas = self.decisions.sagas();
         if let Some(saga) = sagas.attempts().get(&txn) {
             permit(origin, "worker", saga.kind())?;
@@ -65,7 +65,7 @@ impl Owner {
             return Ok(());
         };
         let mut names = entry.branches.keys().map(|id| self.directory.name(*id));
-        names.try_for_each(|name| caller.check_use(&name))
+        names.try_for_each(|name| Ok(caller.check_use(&name)?))
     }
 
     /// A heuristic outcome pages, and stops the transaction's sagas. Unless the log says that the outside resource `name`
@@ -75,14 +75,14 @@ impl Owner {
         name: &str,
         txn: TxnId,
         origin: &Origin,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let verdict = self.decisions.verdict(name, txn, true);
         if matches!(verdict, Verdict::Commit | Verdict::Confirmed) {
             return Ok(());
         }
         if self.directory.id(name).is_some() {
             let detail = format!("{name:?} is a participant, not an outside resource");
-            return Err(Failure::new(Code::Malformed, detail));
+            return Err(ApiError::new(Code::Malformed, detail));
         }
         let starts = self.decisions.sagas().starts().contains_key(&txn);
         self.decisions.sagas_of(txn).iter().try_for_each(|saga| {

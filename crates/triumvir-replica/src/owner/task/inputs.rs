@@ -16,10 +16,10 @@ use crate::observe::metrics;
 use crate::owner::commits::{find_commit, read_commits};
 use crate::owner::parts::away;
 use crate::owner::role::Role;
+use crate::state::commit::Commit;
 use crate::state::copies::CopyCall;
 use crate::state::input::{
-    Answered, CommitCall, Hello, Input, LostCall, Opened, Parts, QueuedFrame, Report,
-    SessionRefused,
+    Answered, Hello, Input, LostCall, Opened, Parts, QueuedFrame, Report, SessionRefused,
 };
 use crate::state::sagas::SagaCall;
 use crate::time::horizon;
@@ -120,9 +120,6 @@ impl Owner {
             (_, call) => call,
         };
         let (parts, cx) = &mut self.parts();
-        if let SagaCall::Result(result) = &call {
-            parts.failures.note_if_late(cx, result.txn);
-        }
         parts.sagas.on_call(cx, &mut parts.abort_notices, call);
     }
 
@@ -240,12 +237,24 @@ impl Owner {
         self.callers.len() < max
     }
 
-    fn on_commit(&mut self, call: CommitCall) {
+    /// Takes the next stage of a commit.
+    fn on_commit(&mut self, mut call: Box<Commit>) {
         let (parts, cx) = &mut self.parts();
-        if cx.leads()
-            && let Some(call) = parts.unclaimed.ask_before_commit(cx, call)
-        {
-            self.commit(call);
+        if !cx.leads() {
+            return;
+        }
+        if let Some(result) = call.result.take() {
+            parts.failures.note_if_late(cx, call.txn);
+            if let Some(call) = parts
+                .sagas
+                .on_result(cx, &mut parts.abort_notices, call, result)
+            {
+                self.on_commit(call);
+            }
+        } else if let Some(claim) = call.claim.take() {
+            self.on_claim(call, claim);
+        } else if let Some(call) = parts.unclaimed.ask_before_commit(cx, call) {
+            self.commit(*call);
         }
     }
 
@@ -254,21 +263,18 @@ impl Owner {
         for question in self.parts.unclaimed.take_ready() {
             let is_known = self.is_known(question.txn());
             if let Some(call) = question.answer(&self.decisions, is_known) {
-                self.commit(call);
+                self.commit(*call);
             }
         }
     }
 
     /// Starts or continues the transaction, or refuses the call.
-    fn commit(&mut self, call: CommitCall) {
-        let CommitCall {
-            submission,
-            applied,
-            trace,
-            client,
-            reply,
-            ..
-        } = call;
+    fn commit(&mut self, call: Commit) {
+        let Some(submission) = call.submission else {
+            return call.refuse(Code::NoParticipants.into());
+        };
+        let (applied, trace, reply) = (call.applied, call.trace, call.reply);
+        let client = call.origin.limited_client().map(Into::into);
         if client.is_some() && reply.is_closed() {
             return; // The check of its access has ended with the call.
         }

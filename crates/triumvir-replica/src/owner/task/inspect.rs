@@ -109,7 +109,7 @@ impl Owner {
             timeline: timeline(&self.directory, &entry),
             digest: digest.map(ids::digest_bytes).unwrap_or_default(),
             age_millis: self.clock.millis().saturating_sub(txn.millis()),
-            attempt_millis: until.map_or(0, |until| until.saturating_sub(self.clock.millis())),
+            attempt_millis: until.map_or(0, |until| until.saturating_sub(self.clock.saga_millis())),
         }
     }
 
@@ -325,7 +325,9 @@ impl Owner {
                 && let Some(address) = copies.holder.take()
             {
                 let (why, fault) = match std::mem::take(&mut copies.ailment) {
-                    none if none.is_empty() => (NO_SESSION.to_owned(), 0),
+                    none if none.is_empty() => {
+                        (NO_SESSION.to_owned(), v1::CopyFault::NoSession.into())
+                    }
                     ailment => (ailment, copies.ailment_fault),
                 };
                 copies.troubles.push(v1::CopyTrouble {

@@ -122,11 +122,13 @@ impl Owner {
         shutdown: Shutdown,
     ) -> Self {
         let rules = Rules::of_this_process();
+        let mut decisions = Decisions::new(rules);
+        decisions.sagas_mut().keeps_ended = clock.can_skip();
         Self {
             clock,
             me: ReplicaId(config.replica),
             rules,
-            decisions: Decisions::new(rules),
+            decisions,
             role: Role::Following,
             election: Election::default(),
             log: None,

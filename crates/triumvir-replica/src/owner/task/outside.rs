@@ -6,17 +6,18 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use triumvir_protocol::sagas::Saga;
 use triumvir_protocol::{
-    AbortCause, AbortReason, ClaimStep, Confirmation, Coordinator, Decision, Decisions, Milestone,
-    OutsideRecord, Record, RecordState, Reply, TxnId, Verdict,
+    AbortCause, AbortReason, Claim, ClaimStep, Confirmation, Coordinator, Decision, Decisions,
+    Milestone, OutsideRecord, Record, RecordState, Reply, TxnId, Verdict,
 };
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::{ApiError, Code, v1};
 
 use super::Owner;
 use crate::observe::heuristic;
 use crate::observe::outside::{RESOURCES_MAX, Scans};
 use crate::owner::parts::away;
-use crate::state::input::Answered;
-use crate::state::outside::{ClaimCall, OutsideCall};
+use crate::state::commit::Commit;
+use crate::state::input::{Answered, Input};
+use crate::state::outside::OutsideCall;
 
 /// The state of one leadership.
 #[derive(Default)]
@@ -27,8 +28,8 @@ pub(super) struct Outside {
 }
 
 pub(super) enum Waiting {
-    Claim(ClaimCall),
-    Record(oneshot::Sender<Result<usize, Failure>>, usize),
+    Claim(Box<Commit>, Claim),
+    Record(oneshot::Sender<Result<usize, ApiError>>, usize),
 }
 
 impl Owner {
@@ -39,7 +40,6 @@ impl Owner {
         };
         let decisions = &self.decisions;
         match call {
-            OutsideCall::Claim(call) => self.on_claim(call),
             OutsideCall::Record {
                 name,
                 record,
@@ -126,68 +126,67 @@ impl Owner {
         self.propose_timeless(vec![Record::Outside(record)]);
     }
 
-    fn on_claim(&mut self, call: ClaimCall) {
-        let (txn, alone) = (call.txn, call.terms.is_none());
+    /// The stage of a commit that names its outside resources. It runs again when its record is applied.
+    pub(super) fn on_claim(&mut self, call: Box<Commit>, claim: Claim) {
+        let (txn, alone) = (call.txn, call.submission.is_none());
         let (parts, cx) = &mut self.parts();
         parts.failures.note_if_late(cx, txn);
-        let answer = match self.decisions.claim_step(txn, &call.claim, alone) {
-            ClaimStep::Begin => Ok(None),
-            ClaimStep::Reply(reply) => Ok(Some(Answered::Reply(reply))),
-            ClaimStep::Propose => match self.claim_refusal(&call) {
-                Ok(None) => {
-                    if alone && self.history.get(txn).is_none() {
-                        self.activity.accepted(txn);
-                        self.note(txn, Milestone::Begun);
-                        self.note(txn, Milestone::Prepared);
-                        if let Some(trace) = call.trace {
-                            self.history.set_trace(txn, trace);
-                        }
-                    }
-                    let claim = call.claim.clone();
-                    let record = OutsideRecord::Claim { txn, claim, alone };
-                    return self.propose_outside(record, Waiting::Claim(call));
-                }
-                refusal => refusal,
-            },
-        };
-        if matches!(answer, Ok(Some(Answered::Away { .. }))) {
-            self.turn_away(txn);
+        match self.decisions.claim_step(txn, &claim, alone) {
+            ClaimStep::Begin => return self.on_input(Input::Commit(call)),
+            ClaimStep::Reply(reply) => return call.answer(Answered::Reply(reply)),
+            ClaimStep::Propose => {}
         }
-        let _ = call.reply.send(answer);
-    }
-
-    fn claim_refusal(&self, call: &ClaimCall) -> Result<Option<Answered>, Failure> {
-        if self.is_draining() {
-            return Ok(Some(Answered::Draining));
+        if let Some(refusal) = self.claim_refusal(&call, &claim) {
+            if matches!(refusal, Answered::Away { .. }) {
+                self.turn_away(txn);
+            }
+            return call.answer(refusal);
         }
-        if self.is_known(call.txn) {
-            return Ok(Some(Answered::Reply(Reply::Contested)));
-        }
-        self.check_room(&call.claim.names)?;
-        let (resources, max) = (&self.decisions.outside().resources, self.config.owed_max);
-        for name in call.claim.names.iter() {
-            if resources.get(name).map_or(0, |one| one.unconfirmed.len()) >= max {
-                let detail = format!("{name} owes {max} commits: see `triumvir outside list`");
-                return Err(Failure::new(Code::TooManyOpen, detail));
+        if alone && self.history.get(txn).is_none() {
+            self.activity.accepted(txn);
+            self.note(txn, Milestone::Begun);
+            self.note(txn, Milestone::Prepared);
+            if let Some(trace) = call.trace {
+                self.history.set_trace(txn, trace);
             }
         }
-        let away =
-            |terms| away::refuse_if_away(&self.config, &self.decisions, &self.sessions, terms);
-        Ok(call.terms.as_ref().and_then(away))
+        let waiting = Waiting::Claim(call, claim.clone());
+        self.propose_outside(OutsideRecord::Claim { txn, claim, alone }, waiting);
+    }
+
+    fn claim_refusal(&self, call: &Commit, claim: &Claim) -> Option<Answered> {
+        if self.is_draining() {
+            return Some(Answered::Draining);
+        }
+        if self.is_known(call.txn) {
+            return Some(Answered::Reply(Reply::Contested));
+        }
+        if let Err(error) = self.check_room(&claim.names) {
+            return Some(Answered::Refused(error));
+        }
+        let (resources, max) = (&self.decisions.outside().resources, self.config.owed_max);
+        for name in claim.names.iter() {
+            if resources.get(name).map_or(0, |one| one.unconfirmed.len()) >= max {
+                let detail = format!("{name} owes {max} commits: see `triumvir outside list`");
+                return Some(Answered::Refused(ApiError::new(Code::TooManyOpen, detail)));
+            }
+        }
+        let terms = &call.submission.as_ref()?.terms;
+        away::refuse_if_away(&self.config, &self.decisions, &self.sessions, terms)
     }
 
     /// Refuses one more record while too many wait, and new names while too many are known.
-    fn check_room(&self, names: &[Arc<str>]) -> Result<(), Failure> {
+    fn check_room(&self, names: &[Arc<str>]) -> Result<(), ApiError> {
         let resources = &self.decisions.outside().resources;
         let new = names.iter().filter(|name| !resources.contains_key(*name));
         let new = new.count();
         if new > 0 && resources.len() + new > RESOURCES_MAX {
             let detail = format!("the cluster knows {RESOURCES_MAX} outside resources already");
-            return Err(Failure::new(Code::TooManyOpen, detail));
+            return Err(ApiError::new(Code::TooManyOpen, detail));
         }
         match self.outside.waiting.len() < self.config.inflight_max {
             true => Ok(()),
-            false => Err(Failure::from(Code::Busy)),
+            false => Err(ApiError::from(Code::Busy)),
         }
     }
 
@@ -201,7 +200,7 @@ impl Owner {
             self.on_transaction_applied(txn);
         }
         match self.outside.waiting.pop_front() {
-            Some(Waiting::Claim(call)) => self.on_claim(call),
+            Some(Waiting::Claim(call, claim)) => self.on_claim(call, claim),
             Some(Waiting::Record(reply, owed)) => drop(reply.send(Ok(owed))),
             None => {}
         }

@@ -57,7 +57,7 @@ impl Owner {
     }
 
     pub(super) fn update_saga_metrics(&mut self) {
-        let (leads, now) = (self.role.epoch().is_some(), self.clock.millis());
+        let (leads, now) = (self.role.epoch().is_some(), self.clock.saga_millis());
         self.saga_metrics
             .update(self.decisions.sagas(), leads, self.config.sagas_max, now);
     }

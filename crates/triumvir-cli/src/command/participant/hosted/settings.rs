@@ -69,6 +69,22 @@ impl Default for Adapters {
     }
 }
 
+impl Adapters {
+    /// The settings in a test server with this id. It has no standby, and its machine may stall.
+    pub(crate) fn for_tests(id: String) -> Self {
+        Self {
+            allow_sql: true,
+            takeover_after: Duration::from_secs(10),
+            dev: Some(id),
+            timers: Timers {
+                inquire: Duration::from_secs(10),
+                ..Timers::default()
+            },
+            ..Self::default()
+        }
+    }
+}
+
 /// A table `[database.NAME]`. It is not `Debug`: the URL may have a password.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -89,6 +105,13 @@ pub(crate) struct Database {
 }
 
 impl Database {
+    pub(crate) fn at(url: &str) -> Self {
+        Self {
+            url: Some(url.to_owned()),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn url(&self) -> Result<String, String> {
         match (&self.url, &self.url_file) {
             (Some(url), None) => Ok(url.trim().to_owned()),

@@ -188,7 +188,11 @@ impl State {
     }
 
     fn has_all_visits(&self, (at, saga): (usize, &Saga)) -> bool {
-        let done = saga.moves.iter().filter(|one| one.kind == MoveKind::Done);
+        let done = saga
+            .path
+            .moves
+            .iter()
+            .filter(|one| one.kind == MoveKind::Done);
         let coded = done.filter(|one| saga.steps()[one.step].kind != StepKind::Wait);
         let latest: BTreeMap<_, _> = coded
             .map(|one| (one.step, one.repeats as usize + 1))
@@ -198,14 +202,20 @@ impl State {
 
     fn has_all_signals(&self, saga: &Saga) -> bool {
         let waits = saga
+            .path
             .moves
             .iter()
             .filter(|one| saga.steps()[one.step].kind == StepKind::Wait);
         let counts = |one: &&Signal| {
             one.txn
-                .is_none_or(|bound| bound.committed && !saga.seen.contains(&one.id))
+                .is_none_or(|bound| bound.committed && !saga.mailbox.seen.contains(&one.id))
         };
-        let queued = saga.inbox.iter().filter(counts).map(|one| &*one.value);
+        let queued = saga
+            .mailbox
+            .inbox
+            .iter()
+            .filter(counts)
+            .map(|one| &*one.value);
         let all = waits.filter_map(|one| one.result.as_deref()).chain(queued);
         let ids: Vec<u64> = all
             .filter_map(|json| json.matches(char::is_numeric).next()?.parse().ok())
@@ -253,6 +263,7 @@ pub(super) fn always() -> Vec<Property<Run>> {
         always(SILENT, |run, state| {
             let runs_on = |(at, saga): (usize, &Saga)| {
                 let is_recalled = saga
+                    .family
                     .parent
                     .as_ref()
                     .is_some_and(|one| one.wish == Wish::Undo);
@@ -296,17 +307,20 @@ pub(super) fn sometimes() -> Vec<Property<Run>> {
             state.is_clean(0) && state.lives[0].has_compensated
         }),
         sometimes(LOOP_UNDONE, |_, state| {
-            let mut moves = state.saga(0).into_iter().flat_map(|saga| &saga.moves);
+            let mut moves = state.saga(0).into_iter().flat_map(|saga| &saga.path.moves);
             state.is_clean(0) && moves.any(|one| one.kind == MoveKind::Undone && one.repeats > 0)
         }),
         sometimes(DROPPED, |_, state| {
             state
                 .saga(0)
-                .is_some_and(|saga| saga.moves.len() < state.lives[0].done)
+                .is_some_and(|saga| saga.path.moves.len() < state.lives[0].done)
         }),
         sometimes(STUCK, |_, state| state.is(0, SagaState::Stuck)),
         sometimes(QUEUED, |_, state| {
-            let inbox = state.saga(0).into_iter().flat_map(|saga| &saga.inbox);
+            let inbox = state
+                .saga(0)
+                .into_iter()
+                .flat_map(|saga| &saga.mailbox.inbox);
             inbox
                 .filter(|one| *one.name == *"add" && one.txn.is_none())
                 .count()

@@ -48,6 +48,9 @@ pub(super) enum Event {
     LosesTheAnswer { saga: usize },
     Postpones { saga: usize },
     Beats { saga: usize },
+    EarlierBeatArrives { saga: usize },
+    ResultIsRefused { saga: usize },
+    OperatorRefusesTheStep,
     HorizonPasses,
     Cancel { saga: usize },
     Terminate { saga: usize },
@@ -95,13 +98,13 @@ impl State {
         Some((attempt.binding.txn, attempt.result.is_some()))
     }
 
-    fn working(&self, saga: usize) -> Option<TxnId> {
+    pub(super) fn working(&self, saga: usize) -> Option<TxnId> {
         self.attempt(saga)
             .filter(|(_, commits)| !commits)
             .map(|(txn, _)| txn)
     }
 
-    fn record(&mut self, record: SagaRecord) -> Option<()> {
+    pub(super) fn record(&mut self, record: SagaRecord) -> Option<()> {
         let effect = self.log.apply(1, Record::Saga(self.now, record));
         matches!(effect, Effect::Saga(Ok(_))).then_some(())
     }
@@ -244,13 +247,6 @@ impl Run {
     }
 
     fn at_worker(&self, state: &mut State, event: Event) -> Option<()> {
-        let calls = |state: &State, saga| {
-            state.working(saga).filter(|_| {
-                state
-                    .saga(saga)
-                    .is_some_and(|own| own.is_at(StepKind::Call))
-            })
-        };
         match event {
             Claims { saga } => self.claim(state, saga)?,
             Works { saga, choice } => self.work(state, saga, choice)?,
@@ -277,32 +273,7 @@ impl Run {
                     None,
                 ))?;
             }
-            LosesTheAnswer { saga } => {
-                let txn = calls(state, saga)?;
-                state.take_effect(saga);
-                state.record(SagaRecord::Release(
-                    txn,
-                    Release::Error("lost".into()),
-                    None,
-                ))?;
-            }
-            Postpones { saga } => {
-                let txn = calls(state, saga)?;
-                state.take_effect(saga);
-                (state.lives[saga].progress, state.lives[saga].not_before) =
-                    (Some("1"), state.now + 100);
-                state.record(SagaRecord::Release(
-                    txn,
-                    Release::Later(100, Some("1".into())),
-                    None,
-                ))?;
-            }
-            Beats { saga } => {
-                let txn = calls(state, saga)?;
-                (state.lives[saga].progress, state.lives[saga].beaten) = (Some("2"), Some(txn));
-                state.record(SagaRecord::Heartbeat(txn, Some("2".into())))?;
-            }
-            _ => return None,
+            _ => state.at_call(event)?,
         }
         Some(())
     }
@@ -381,8 +352,9 @@ impl Run {
             })?,
             SenderIsAnswered => {
                 let (id, saga) = (state.sending?, state.saga(0)?);
-                let is_over = saga.back || saga.ended.is_some();
-                let is_late = is_over && self.plans[0].queues("add") && !saga.seen.contains(&id);
+                let is_over = saga.path.back || saga.ended.is_some();
+                let is_late =
+                    is_over && self.plans[0].queues("add") && !saga.mailbox.seen.contains(&id);
                 state.pre_commit(SENDER);
                 state.check(judge::SIGNALS, !(is_late && state.is_answered()));
                 match state.is_answered() {
@@ -424,6 +396,9 @@ impl Model for Run {
             is_excused: false,
             disturbances: 0,
         };
+        state
+            .log
+            .apply(1, Record::FeatureLevel(released::FIELDS_LEVEL));
         for kind in [name(0).kind(), ARCHIVE] {
             let (kind, plan, keep) = (
                 kind.into(),
@@ -450,6 +425,7 @@ impl Model for Run {
                 HorizonPasses,
                 OperatorRetries,
                 OperatorDoesTheStep,
+                OperatorRefusesTheStep,
                 SkipIsRetried,
                 ChildIsReleased,
                 SenderAborts,
@@ -461,6 +437,7 @@ impl Model for Run {
                     LosesTheAnswer { saga },
                     Postpones { saga },
                 ]);
+                events.extend([EarlierBeatArrives { saga }, ResultIsRefused { saga }]);
                 events.extend([Beats { saga }, Cancel { saga }, Terminate { saga }]);
             }
             for (name, id) in [("add", 1), ("add", 2), ("stop", 3)] {

@@ -271,7 +271,8 @@ pub(super) fn grandchildren() -> Run {
 }
 
 pub(super) fn long_calls() -> Run {
-    let allows = any_of!(Postpones | Beats | LosesTheAnswer | HorizonPasses | Cancel);
+    let allows =
+        any_of!(Postpones | Beats | EarlierBeatArrives | LosesTheAnswer | HorizonPasses | Cancel);
     Run {
         steps_max: 1,
         ..run(
@@ -280,6 +281,13 @@ pub(super) fn long_calls() -> Run {
             4,
             allows,
         )
+    }
+}
+
+pub(super) fn refused_results() -> Run {
+    Run {
+        allows: any_of!(ResultIsRefused | OperatorRetries | OperatorRefusesTheStep | Cancel),
+        ..long_calls()
     }
 }
 

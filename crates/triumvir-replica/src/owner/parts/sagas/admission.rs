@@ -2,7 +2,7 @@
 
 use triumvir_protocol::TxnId;
 use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord};
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 use super::{Sagas, refusals};
 use crate::owner::context::Context;
@@ -17,7 +17,7 @@ impl Sagas {
         &mut self,
         cx: &mut Context<'_>,
         Change { name, record, .. }: &Change,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         if cx.shutdown.is_draining() {
             return Err(Code::Draining.into());
         }
@@ -66,14 +66,14 @@ impl Sagas {
         name: &SagaName,
         own: Option<TxnId>,
         succeeds: bool,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, ApiError> {
         let saga = cx.decisions.sagas().get(name);
         let is_rival = |txn: &TxnId| Some(*txn) != own;
         let rival = saga
             .and_then(|saga| Some(saga.starting?.txn))
             .filter(is_rival);
         let is_young =
-            saga.is_some_and(|saga| cx.clock.millis().abs_diff(saga.started) < RIVAL_PATIENCE);
+            saga.is_some_and(|saga| cx.clock.saga_millis().abs_diff(saga.started) < RIVAL_PATIENCE);
         let is_proposed = self
             .starting
             .get(name)
@@ -86,7 +86,7 @@ impl Sagas {
         }
         let in_the_way: Vec<_> = match saga {
             Some(saga) if saga.replaces.is_some() => rival.into_iter().collect(),
-            Some(saga) if succeeds => saga.late_senders().collect(),
+            Some(saga) if succeeds => saga.mailbox.late_senders().collect(),
             _ => Vec::new(),
         };
         for txn in in_the_way {

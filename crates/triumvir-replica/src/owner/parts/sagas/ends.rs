@@ -1,21 +1,28 @@
 //! What workers say about their attempts: a result, a release, or a heartbeat.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use triumvir_protocol::sagas::{Refusal, Release, SagaRecord, Then};
+use triumvir_protocol::sagas::{Progress, Refusal, Release, SagaRecord, Then};
 use triumvir_protocol::{Decision, RecordState, Reply, TxnId};
 use triumvir_transport::Origin;
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::versions::FIELDS_LEVEL;
+use triumvir_wire::{ApiError, Code, released, v1};
 
 use super::{AbortNotices, Proposed, Sagas, WAITERS_MAX, has_plan_level, refusals};
 use crate::owner::context::Context;
+use crate::state::commit::{Commit, StepResult};
 use crate::state::input::{Answered, Parts};
-use crate::state::sagas::{Answer, ReleaseCall, ResultCall, permit};
+use crate::state::sagas::{Answer, ReleaseCall, permit};
 
 impl Sagas {
     pub(super) fn on_release(&mut self, cx: &mut Context<'_>, call: ReleaseCall) {
-        let record = match call.how {
+        let how = match call.how {
+            Release::TookEffect(why) if !has_fields_level(cx) => {
+                Release::Fatal(released::took_effect(&why))
+            }
+            how => how,
+        };
+        let record = match how {
             how if has_plan_level(cx) => SagaRecord::Release(call.txn, how, call.traceback),
             Release::Fatal(why) => SagaRecord::Release(call.txn, Release::Stuck(why), None),
             how => SagaRecord::Release(call.txn, how, None),
@@ -29,7 +36,7 @@ impl Sagas {
         cx: &Context<'_>,
         txn: TxnId,
         origin: &Origin,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         if self.proposed.len() >= cx.config.inflight_max.saturating_add(WAITERS_MAX) {
             return Err(Code::Busy.into());
         }
@@ -37,22 +44,32 @@ impl Sagas {
         saga.map_or(Ok(()), |name| permit(origin, "worker", name.kind()))
     }
 
-    pub(super) fn on_result(
+    /// The stage of a commit that records a step's result. Returns the commit if its next stage is due.
+    pub(crate) fn on_result(
         &mut self,
         cx: &mut Context<'_>,
         notices: &mut AbortNotices,
-        call: ResultCall,
-    ) {
-        let (txn, digest, value) = (call.txn, call.digest, call.value.clone());
-        if !cx.decisions.is_undecided(txn) {
-            return answer_result(cx, call, Ok(()));
+        call: Box<Commit>,
+        StepResult { value, then }: StepResult,
+    ) -> Option<Box<Commit>> {
+        let (txn, digest) = (call.txn, call.digest());
+        let is_undecided = cx.decisions.is_undecided(txn);
+        let admitted = self
+            .admit_worker(cx, txn, &call.origin)
+            .and_then(|()| match is_undecided {
+                true => self.check_room_for_children(cx, txn, &then),
+                false => Ok(()),
+            });
+        if admitted.is_err() || !is_undecided && digest.is_none() {
+            answer_result(cx, *call, admitted);
+            return None;
         }
-        if let Err(failure) = self.check_room_for_children(cx, txn, &call.then) {
-            return drop(call.reply.send(Err(failure)));
+        if !is_undecided {
+            return Some(call);
         }
         let checked = cx
             .decisions
-            .check_result(txn, digest.is_some(), (&value, &call.then));
+            .check_result(txn, digest.is_some(), (&value, &then));
         let fails = checked.is_err_and(|(refusal, _)| {
             !matches!(refusal, Refusal::NotBound | Refusal::TransactionOver)
         });
@@ -60,8 +77,7 @@ impl Sagas {
             "" => refusals::failure(&txn, refusal),
             culprit => refusals::failure(&culprit, refusal),
         });
-        let then = call.then.clone();
-        let record = SagaRecord::Result {
+        let record = |then| SagaRecord::Result {
             txn,
             digest,
             value,
@@ -69,15 +85,16 @@ impl Sagas {
         };
         if checked.is_ok() && digest.is_some() {
             // It only has to precede the record that commits the parts.
-            self.propose(cx, record, Proposed::Nobody);
+            self.propose(cx, record(then), Proposed::Nobody);
             cx.proposals.let_last_wait();
-            return drop(call.reply.send(Ok(None)));
+            return Some(call);
         }
         if fails {
             tell_databases(cx, notices, txn);
         }
-        self.workers.expect_next_step(cx, txn, Some(&call.then));
-        self.propose(cx, record, Proposed::Result(call, checked));
+        self.workers.expect_next_step(cx, txn, Some(&then));
+        self.propose(cx, record(then), Proposed::Result(call, checked));
+        None
     }
 
     fn check_room_for_children(
@@ -85,7 +102,7 @@ impl Sagas {
         cx: &Context<'_>,
         txn: TxnId,
         then: &Then,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let attempt = cx
             .decisions
             .sagas()
@@ -110,11 +127,14 @@ impl Sagas {
         &mut self,
         cx: &mut Context<'_>,
         (kind, txn): (&str, TxnId),
-        progress: Option<Arc<str>>,
+        mut progress: Option<Progress>,
         reply: Answer<v1::HeartbeatResponse>,
     ) {
         if !self.leases.renew(cx, kind, vec![txn]).is_empty() {
             return drop(reply.send(Ok(beaten(cx, None))));
+        }
+        if let Some(progress) = progress.as_mut().filter(|_| !has_fields_level(cx)) {
+            progress.number = 0;
         }
         self.propose(
             cx,
@@ -126,7 +146,7 @@ impl Sagas {
 
 /// The answer to a heartbeat of this attempt.
 pub(super) fn beaten(cx: &Context<'_>, txn: Option<TxnId>) -> v1::HeartbeatResponse {
-    let (sagas, now) = (cx.decisions.sagas(), cx.clock.millis());
+    let (sagas, now) = (cx.decisions.sagas(), cx.clock.saga_millis());
     let alive = txn.and_then(|txn| {
         let (name, saga) = sagas.attempts().get(&txn).zip(sagas.attempted(txn))?;
         let cancelled = saga.cancelled(cx.rules, sagas.declared_for(name.kind()), now);
@@ -148,7 +168,7 @@ pub(super) fn admit_late(
     txn: TxnId,
     how: &Release,
     origin: &Origin,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     if !matches!(how, Release::Stuck(_)) || origin.limited_client().is_none() {
         return Ok(());
     }
@@ -163,21 +183,24 @@ pub(super) fn tell_databases(cx: &mut Context<'_>, notices: &mut AbortNotices, t
     notices.on_call(cx, txn, databases.map(|(id, _)| *id).collect());
 }
 
-/// Answers by what the log says now. `checked` is what was wrong with the call when it came.
-pub(super) fn answer_result(cx: &Context<'_>, call: ResultCall, checked: Result<(), Failure>) {
+fn has_fields_level(cx: &Context<'_>) -> bool {
+    cx.decisions.feature_level() >= FIELDS_LEVEL
+}
+
+/// Answers a commit without parts by what the log says now, unless `checked` has what was wrong with it when it came.
+pub(super) fn answer_result(cx: &Context<'_>, call: Commit, checked: Result<(), ApiError>) {
     let txn = call.txn;
-    let answered = match cx.decisions.record_state(txn) {
-        _ if call.digest.is_some() => None,
-        RecordState::Ended(ended)
+    call.answer(match (checked, cx.decisions.record_state(txn)) {
+        (Err(error), _) => Answered::Refused(error),
+        (_, RecordState::Ended(ended))
             if ended.outcome == Decision::Abort || cx.decisions.is_committed_without_parts(txn) =>
         {
-            Some(Answered::Ended {
+            Answered::Ended {
                 ended: *ended,
                 ended_otherwise: Parts::new(),
-            })
+            }
         }
-        RecordState::Forgotten => Some(Answered::Reply(Reply::Expired)),
-        _ => Some(Answered::Reply(Reply::IdInUse)),
-    };
-    let _ = call.reply.send(checked.map(|()| answered));
+        (_, RecordState::Forgotten) => Answered::Reply(Reply::Expired),
+        _ => Answered::Reply(Reply::IdInUse),
+    });
 }

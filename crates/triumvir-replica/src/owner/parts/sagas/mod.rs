@@ -2,6 +2,7 @@
 //! the rules.
 
 mod admission;
+mod clock;
 mod ends;
 mod leases;
 mod plans;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind};
 use triumvir_protocol::{AbortCause, Record, TxnId};
 use triumvir_wire::versions::PLAN_LEVEL;
-use triumvir_wire::{Failure, sagas, v1};
+use triumvir_wire::{ApiError, sagas, v1};
 
 use self::ends::{admit_late, answer_result, beaten, tell_databases};
 use self::leases::Leases;
@@ -27,7 +28,8 @@ use self::workers::{Assigned, Workers};
 use super::abort_notices::AbortNotices;
 use super::audit;
 use crate::owner::context::Context;
-use crate::state::sagas::{Action, Answer, Change, ResultCall, SagaCall, WorkerCall};
+use crate::state::commit::Commit;
+use crate::state::sagas::{Action, Answer, Change, ClockCall, SagaCall, WorkerCall};
 
 /// How many workers may wait for an attempt, and how many callers for an end.
 const WAITERS_MAX: usize = 10_000;
@@ -50,6 +52,7 @@ pub(crate) struct Sagas {
     plans: Plans,
     leases: Leases,
     readers: Readers,
+    clock_calls: VecDeque<ClockCall>,
 }
 
 /// Who waits for a record.
@@ -61,7 +64,7 @@ enum Proposed {
     Claim(Assigned),
     /// A plan is declared or withdrawn. An operator may wait for the list of its kind.
     Plan(plans::Key, Option<Answer<v1::SagaPlansResponse>>),
-    Result(ResultCall, Result<(), Failure>),
+    Result(Box<Commit>, Result<(), ApiError>),
     Heartbeat(TxnId, Answer<v1::HeartbeatResponse>),
     Schedule(SagaName, Answer<v1::SagaSchedulesResponse>),
     Fire(SagaName),
@@ -107,10 +110,7 @@ impl Sagas {
             SagaCall::Renew(kind, txns, reply) => {
                 drop(reply.send(Ok(self.leases.renew(cx, &kind, txns))));
             }
-            SagaCall::Result(call) => match self.admit_worker(cx, call.txn, &call.origin) {
-                Ok(()) => self.on_result(cx, notices, call),
-                Err(failure) => drop(call.reply.send(Err(failure))),
-            },
+            SagaCall::AdvanceClock(call) => self.clock_calls.push_back(call),
             SagaCall::Release(call) => match self
                 .admit_worker(cx, call.txn, &call.origin)
                 .and_then(|()| admit_late(cx, call.txn, &call.how, &call.origin))
@@ -131,7 +131,7 @@ impl Sagas {
 
     /// The numbers of each kind.
     pub(crate) fn kinds(&self, cx: &Context<'_>) -> Vec<v1::SagaKind> {
-        let (table, now) = (cx.decisions.sagas(), cx.clock.millis());
+        let (table, now) = (cx.decisions.sagas(), cx.clock.saga_millis());
         let kinds = table.kinds().iter().map(|(name, kind)| v1::SagaKind {
             blocked: self.plans.blocked(cx, name).unwrap_or_default(),
             ..sagas::kind(table, name, kind, now)
@@ -209,7 +209,7 @@ impl Sagas {
         cx: &mut Context<'_>,
         worker: &sagas::Worker,
         name: &Arc<str>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         if has_plan_level(cx)
             && let Some((key, record)) = self.plans.on_claim(cx, worker, name)?
         {
@@ -221,7 +221,7 @@ impl Sagas {
     fn propose(&mut self, cx: &mut Context<'_>, record: SagaRecord, waiting: Proposed) {
         self.proposed.push_back(waiting);
         cx.proposals
-            .extend([Record::Saga(cx.clock.millis(), record)]);
+            .extend([Record::Saga(cx.clock.saga_millis(), record)]);
     }
 
     /// A record about sagas was applied.
@@ -251,7 +251,7 @@ impl Sagas {
                     let _ = reply.send(Ok(self.plans.list(cx, &key.0)));
                 }
             }
-            Some(Proposed::Result(call, checked)) => answer_result(cx, call, checked),
+            Some(Proposed::Result(call, checked)) => answer_result(cx, *call, checked),
             Some(Proposed::Heartbeat(txn, reply)) => drop(reply.send(match applied {
                 Err(Refusal::NoCall) => Err(refusals::failure(&txn, Refusal::NoCall)),
                 _ => Ok(beaten(cx, Some(txn))),
@@ -305,11 +305,12 @@ impl Sagas {
     /// Proposes what is due, and answers those whose saga has ended. `may_move` is false while the log may be an old copy.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>, may_move: bool) {
         self.readers.answer_ended(cx, &self.plans);
+        self.move_clock(cx);
         if may_move && !cx.shutdown.is_draining() {
             for (record, assigned) in self.workers.assign(cx) {
                 self.propose(cx, record, Proposed::Claim(assigned));
             }
-            let (sagas, now) = (cx.decisions.sagas(), cx.clock.millis());
+            let (sagas, now) = (cx.decisions.sagas(), cx.clock.saga_millis());
             // Old sagas are forgotten in batches, a minute late.
             let is_due = sagas.has_due(now) || sagas.has_expired(now.saturating_sub(60_000));
             if is_due && self.ticking == 0 {
@@ -331,7 +332,7 @@ impl Sagas {
         let Some(coordinator) = cx.coordinator.filter(|_| may_move) else {
             return;
         };
-        let mut overdue = coordinator.overdue_attempts(cx.decisions, cx.clock.millis());
+        let mut overdue = coordinator.overdue_attempts(cx.decisions, cx.clock.saga_millis());
         // A worker that is told that it has more time must have it.
         overdue.retain(|txn| {
             !self

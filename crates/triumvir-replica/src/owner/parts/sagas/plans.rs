@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use triumvir_protocol::sagas::{Declared, Plan, Saga, SagaName, SagaRecord, Step, StepKind};
 use triumvir_wire::sagas::{Worker, objection};
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::{ApiError, Code, v1};
 
 use super::has_plan_level;
 use crate::owner::context::Context;
@@ -50,7 +50,7 @@ impl Plans {
         cx: &Context<'_>,
         worker: &Worker,
         name: &Arc<str>,
-    ) -> Result<Option<(Key, SagaRecord)>, Failure> {
+    ) -> Result<Option<(Key, SagaRecord)>, ApiError> {
         let (key, now) = ((worker.kind.clone(), worker.plan.clone()), Instant::now());
         let sagas = cx.decisions.sagas();
         let is_new = !sagas.declared_for(&key.0).0.contains_key(&key.1);
@@ -65,7 +65,7 @@ impl Plans {
             let detail = format!(
                 "{PLANS_MAX} plans are declared: withdraw old ones with `triumvir saga plans --forget`"
             );
-            return Err(Failure::new(Code::TooManySagas, detail));
+            return Err(ApiError::new(Code::TooManySagas, detail));
         }
         let seen = Seen {
             first: self.seen.get(&key).map_or(now, |seen| seen.first),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 use triumvir_protocol::sagas::{Refusal, Saga, SagaName, Step};
-use triumvir_wire::{Code, Failure, sagas, v1};
+use triumvir_wire::{ApiError, Code, sagas, v1};
 
 use super::plans::Plans;
 use super::{WAITERS_MAX, refusals};
@@ -83,7 +83,7 @@ pub(super) fn describe(
     cx: &Context<'_>,
     plans: &Plans,
     name: &SagaName,
-) -> Result<v1::SagaDescription, Failure> {
+) -> Result<v1::SagaDescription, ApiError> {
     let table = cx.decisions.sagas();
     let whole = table.find(name).map(|saga| v1::SagaDescription {
         unserved: plans.is_unserved(cx, name, &saga),
@@ -143,7 +143,7 @@ fn is_selected(
     saga: &Saga,
 ) -> bool {
     let is_troubled = request.stuck && saga.stuck.is_some()
-        || request.failing && saga.failures > 0
+        || request.failing && saga.step.failures > 0
         || request.unserved && plans.is_unserved(cx, name, saga);
     let has_undo = |step: &Step| {
         let declared = cx.decisions.sagas().declared_for(name.kind());

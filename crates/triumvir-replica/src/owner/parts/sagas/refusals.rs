@@ -8,7 +8,7 @@ use triumvir_protocol::sagas::{Counts, Kind, Refusal, Release, SagaName};
 use triumvir_protocol::{AbortCause, Horizon, LogMark, NoReason, ParticipantId, TxnId};
 use triumvir_wire::document::prepared::NOT_PREPARED;
 use triumvir_wire::sagas::plain;
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
 use crate::observe::causes::cause_text;
 use crate::owner::context::Context;
@@ -20,7 +20,7 @@ const BYTES_MAX: usize = 128 << 20;
 
 /// Refuses the first saga of a cluster whose databases all belong to another one. Its replicas have probably lost their
 /// data, and the restore would lose what it accepts. One wrong URL does not stop a cluster that is in use.
-pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), Failure> {
+pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), ApiError> {
     let decisions = cx.decisions;
     let is_restored = |mark: LogMark| mark.restored != Horizon::default();
     let has_sagas = |kind: &Kind| kind.open() > 0 || kind.counts != Counts::default();
@@ -39,7 +39,7 @@ pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), Failure> {
             "this cluster is empty, and the database {name} has the journal of another one. If the replicas have lost \
              their data, restore the cluster. If the database is a copy, run `triumvir journal reset {name}`"
         );
-        Err(Failure::new(Code::WrongCluster, detail))
+        Err(ApiError::new(Code::WrongCluster, detail))
     })
 }
 
@@ -50,7 +50,7 @@ pub(super) fn check_room(
     name: &SagaName,
     txn: Option<TxnId>,
     starting: usize,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let (sagas, max) = (cx.decisions.sagas(), cx.config.sagas_max);
     let factor = 1 + usize::from(txn.is_some_and(|txn| sagas.attempted(txn).is_some()));
     let detail = if sagas.open() + starting >= max.saturating_mul(factor) {
@@ -60,7 +60,7 @@ pub(super) fn check_room(
     } else {
         return check_kinds(cx, &[name.kind()].into(), factor);
     };
-    Err(Failure::new(Code::TooManySagas, detail))
+    Err(ApiError::new(Code::TooManySagas, detail))
 }
 
 /// Refuses new sagas of `kinds` if there would be more than `factor` times as many kinds as usual.
@@ -68,7 +68,7 @@ pub(super) fn check_kinds(
     cx: &Context<'_>,
     kinds: &BTreeSet<&str>,
     factor: usize,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let known = cx.decisions.sagas().kinds();
     let new = kinds
         .iter()
@@ -76,7 +76,7 @@ pub(super) fn check_kinds(
         .count();
     let in_use = known.values().filter(|kind| kind.open() > 0);
     match new > 0 && in_use.count() + new > KINDS_MAX * factor {
-        true => Err(Failure::new(
+        true => Err(ApiError::new(
             Code::TooManySagas,
             format!("they are of {KINDS_MAX} kinds"),
         )),
@@ -85,7 +85,7 @@ pub(super) fn check_kinds(
 }
 
 /// The error for a record about `what` that was refused.
-pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> Failure {
+pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> ApiError {
     let code = match refusal {
         Refusal::Unknown => Code::UnknownSaga,
         // The service retries the call.
@@ -94,7 +94,7 @@ pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> Failure {
         Refusal::QueueFull | Refusal::Ending => Code::TooManySagas,
         _ => Code::SagaConflict,
     };
-    Failure::new(code, format!("{what}: {refusal}"))
+    ApiError::new(code, format!("{what}: {refusal}")).because(refusal)
 }
 
 /// A NO undoes the saga only if it is a condition that the application has stated, or a service's own answer. A missing

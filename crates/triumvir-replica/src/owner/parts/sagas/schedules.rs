@@ -19,7 +19,7 @@ impl Sagas {
 
     /// Proposes the saga for the next time of a schedule, if that has come. At a limit, the time waits.
     pub(super) fn fire(&mut self, cx: &mut Context<'_>, name: &SagaName) {
-        let (all, now) = (cx.decisions.sagas().schedules(), cx.clock.millis());
+        let (all, now) = (cx.decisions.sagas().schedules(), cx.clock.saga_millis());
         let is_due = |one: &&Schedule| one.next.is_none_or(|at| at <= now);
         let Some(seen) = all.get(name).filter(is_due) else {
             return;

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use triumvir_protocol::TxnId;
 use triumvir_protocol::sagas::{Claimant, Offer, SagaName, SagaRecord, StepKind, Task, Then};
 use triumvir_wire::sagas::{StepCode, TIMEOUT_DEFAULT, Worker, attempt};
-use triumvir_wire::versions::FLOW_LEVEL;
 use triumvir_wire::{Code, v1};
 
 use super::plans::why_not;
@@ -101,7 +100,7 @@ impl Workers {
     /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
     pub(super) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId, then: Option<&Then>) {
         let mut copies = self.following.remove(&txn).unwrap_or_default();
-        let Some((name, task)) = cx.decisions.need_after(txn, then, cx.clock.millis()) else {
+        let Some((name, task)) = cx.decisions.need_after(txn, then, cx.clock.saga_millis()) else {
             return;
         };
         let found = copies
@@ -255,9 +254,9 @@ fn answer(cx: &Context<'_>, call: WorkerCall, name: Option<&SagaName>) -> bool {
     let (sagas, Worker { kind, plan, .. }) = (cx.decisions.sagas(), &*call.worker);
     let notice = why_not(cx, kind, plan)
         .map(|why| format!("new sagas do not get this worker's plan: {why}"));
-    let flows = cx.decisions.feature_level() >= FLOW_LEVEL;
+    let level = cx.decisions.feature_level();
     let response = v1::ClaimResponse {
-        attempt: name.and_then(|name| attempt(sagas, name, flows, cx.clock.millis())),
+        attempt: name.and_then(|name| attempt(sagas, name, level, cx.clock.saga_millis())),
         notice: notice.unwrap_or_default(),
     };
     call.reply.send(Ok(response)).is_ok()

@@ -2,21 +2,21 @@
 
 use tonic::Response;
 use triumvir_wire::versions::OUTSIDE_LEVEL;
-use triumvir_wire::{Failure, v1};
+use triumvir_wire::{ApiError, v1};
 
-use super::TransactionsService;
+use super::Service;
 use super::forward::{Call, Leader};
 use super::outside::{checked_stuck, client, plain};
-use super::participants::check_name;
+use crate::api::service::cluster::check_name;
 use crate::observe::outside::RESOURCES_MAX;
 use crate::state::outside::OutsideCall;
 
-impl TransactionsService {
+impl Service {
     pub(crate) async fn introduce(
         &self,
         call: Call,
         request: v1::OutsideIntroduction,
-    ) -> Result<v1::IntroduceResponse, Failure> {
+    ) -> Result<v1::IntroduceResponse, ApiError> {
         self.outside_name(&call, &request.name)?;
         let request = &checked(&request);
         let local = || async move {
@@ -36,11 +36,11 @@ impl TransactionsService {
         call.at_leader(&self.shared, local, remote).await
     }
 
-    pub(super) async fn attend(
+    pub(crate) async fn attend(
         &self,
         call: Call,
         request: v1::AttendRequest,
-    ) -> Result<v1::AttendResponse, Failure> {
+    ) -> Result<v1::AttendResponse, ApiError> {
         check_name(&call.origin, &request.participant)?;
         if self.shared.view.borrow().feature_level < OUTSIDE_LEVEL {
             return Ok(v1::AttendResponse::default());
@@ -60,7 +60,7 @@ impl TransactionsService {
             participant: plain(&request.participant),
             identity: plain(&request.identity),
             known: known.take(RESOURCES_MAX).map(checked).collect(),
-            found: found.collect::<Result<_, Failure>>()?,
+            found: found.collect::<Result<_, ApiError>>()?,
         };
         let local = || async move {
             let request = request.clone();

@@ -9,11 +9,11 @@ use tokio::time::{Instant, timeout_at};
 use triumvir_protocol::{ParticipantKind, TxnId};
 use triumvir_wire::document::branch::{self, Branch};
 use triumvir_wire::document::prepared::{self, COMMIT_FOLLOWS};
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{ApiError, Code};
 
+use super::Service;
 use crate::named_ids;
 use crate::observe::health::refuse_in_outage;
-use crate::state::handle::Shared;
 use crate::state::input::{Input, Stores};
 use crate::state::view::{Directory, View};
 
@@ -22,71 +22,58 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 
 /// A new transaction id, and how to use it at each participant.
 #[derive(Serialize)]
-pub(super) struct Begun {
+pub(crate) struct Begun {
     #[serde(serialize_with = "as_text")]
-    pub(super) id: TxnId,
-    pub(super) participants: Vec<Participant>,
+    pub(crate) id: TxnId,
+    pub(crate) participants: Vec<Participant>,
     /// Whether the answering replica leads. If not, a client can save time by asking another one.
-    pub(super) leader: bool,
+    pub(crate) leader: bool,
     /// The id of the cluster, once it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) cluster: Option<String>,
+    pub(crate) cluster: Option<String>,
 }
 
 /// How an application prepares its own transaction at a participant.
 #[derive(Serialize)]
-pub(super) struct Participant {
-    pub(super) name: String,
-    pub(super) kind: String,
+pub(crate) struct Participant {
+    pub(crate) name: String,
+    pub(crate) kind: String,
     /// One SQL statement that prepares a transaction without a guard. `None` if there is no such statement.
-    pub(super) prepare: Option<String>,
+    pub(crate) prepare: Option<String>,
     /// No statements if the application sends its operations in the commit request instead.
     #[serde(flatten)]
-    pub(super) branch: Branch,
+    pub(crate) branch: Branch,
     /// The part of the commit request for work that was prepared with these statements.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) part: Option<serde_json::Value>,
+    pub(crate) part: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) identity: Option<Identity>,
+    pub(crate) identity: Option<Identity>,
 }
 
 /// How an application finds out whether its connection leads to a participant's database.
 #[derive(Serialize)]
-pub(super) struct Identity {
-    pub(super) query: String,
+pub(crate) struct Identity {
+    pub(crate) query: String,
     /// What the query returns there.
-    pub(super) value: String,
+    pub(crate) value: String,
 }
 
 fn as_text<S: serde::Serializer>(txn: &TxnId, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(txn)
 }
 
-#[derive(Clone)]
-pub(super) struct Beginner {
-    started: Instant,
-    shared: Arc<Shared>,
-}
-
-impl Beginner {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self {
-            started: Instant::now(),
-            shared,
-        }
-    }
-
+impl Service {
     /// Describes `names` for `txn`, or for a new id.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         &self,
         txn: Option<TxnId>,
         names: Vec<String>,
         commit_follows: bool,
-    ) -> Result<Begun, Failure> {
+    ) -> Result<Begun, ApiError> {
         let max = self.shared.config.participants_max;
         if names.len() > max {
             let detail = format!("`participants` has more than {max} names");
-            return Err(Failure::new(Code::TooManyParticipants, detail));
+            return Err(ApiError::new(Code::TooManyParticipants, detail));
         }
         let txn = match txn {
             Some(txn) => txn,
@@ -98,11 +85,11 @@ impl Beginner {
         let directory = self.directory(&names).await;
         let stores = self.stores(&names).await;
         let participant = |name: String| {
-            let unknown = || Failure::new(Code::UnknownParticipant, format!("{name:?}"));
+            let unknown = || ApiError::new(Code::UnknownParticipant, format!("{name:?}"));
             let kind = directory.kind(&name).ok_or_else(unknown)?;
             // Nobody would roll back what the application prepares there.
             if let Some(why) = stores.away.get(&name) {
-                return Err(Failure::new(
+                return Err(ApiError::new(
                     Code::ParticipantAway,
                     format!("{name} has been {why}"),
                 ));
@@ -128,7 +115,11 @@ impl Beginner {
         let mut view = self.shared.view.clone();
         let all = |view: &View| names.iter().all(|name| view.directory.kind(name).is_some());
         // A participant that is unknown after this time does not exist.
-        let _ = timeout_at(self.started + CATCH_UP, view.wait_for(all)).await;
+        let _ = timeout_at(
+            Instant::from_std(self.shared.started) + CATCH_UP,
+            view.wait_for(all),
+        )
+        .await;
         self.shared.view().directory
     }
 

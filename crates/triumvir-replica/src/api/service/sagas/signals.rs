@@ -3,15 +3,15 @@
 use tonic::Response;
 use triumvir_protocol::sagas::{Binding, SagaRecord, Signal};
 use triumvir_wire::versions::FLOW_LEVEL;
-use triumvir_wire::{Failure, ids, sagas, v1};
+use triumvir_wire::{ApiError, ids, sagas, v1};
 
-use super::TransactionsService;
-use super::commit::check_not_ahead;
-use super::forward::{Call, Leader};
-use super::sagas::{Described, action, forward, is_operator, permitted};
+use super::{Described, action, forward, is_operator, permitted};
+use crate::api::service::Service;
+use crate::api::service::checked::check_not_ahead;
+use crate::api::service::forward::{Call, Leader};
 use crate::state::sagas::Change;
 
-impl TransactionsService {
+impl Service {
     pub(crate) async fn signal_saga(
         &self,
         call: Call,
@@ -63,7 +63,7 @@ impl TransactionsService {
         &self,
         call: &Call,
         request: &v1::SendSignalRequest,
-    ) -> Result<Change, Failure> {
+    ) -> Result<Change, ApiError> {
         let name = permitted(call, &request.name)?;
         let wait = sagas::word("a signal's name", &request.signal)?;
         let txn = ids::client_txn("txn", &request.txn)?;

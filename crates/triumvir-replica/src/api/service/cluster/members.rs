@@ -5,7 +5,7 @@
 use triumvir_protocol::DiskId;
 use triumvir_replication::{Member, MembershipError, ReplicatedLog, TransferError};
 use triumvir_transport::Origin;
-use triumvir_wire::{Applied, Code, Failure, v1};
+use triumvir_wire::{ApiError, Applied, Code, v1};
 
 #[cfg(feature = "failpoints")]
 use crate::failpoint;
@@ -14,7 +14,7 @@ use crate::state::handle::Shared;
 
 /// One membership change. Its request is checked already.
 #[derive(Clone, Debug)]
-pub(super) enum Change {
+pub(crate) enum Change {
     /// Adds a learner.
     Add { replica: u64, address: String },
     /// Makes a learner a voter.
@@ -27,7 +27,7 @@ pub(super) enum Change {
 
 impl Change {
     /// What an operator asks for with this change. `None` if a replica itself makes the change.
-    pub(super) fn action(&self) -> Option<String> {
+    pub(crate) fn action(&self) -> Option<String> {
         match self {
             Self::Add { replica, address } => Some(format!("add replica {replica} at {address}")),
             Self::Promote { replica } => Some(format!("promote replica {replica}")),
@@ -40,11 +40,11 @@ impl Change {
     }
 
     /// Makes the change for `origin` if this replica leads.
-    pub(super) async fn apply(
+    pub(crate) async fn apply(
         &self,
         shared: &Shared,
         origin: &Origin,
-    ) -> Result<v1::MembersResponse, Failure> {
+    ) -> Result<v1::MembersResponse, ApiError> {
         let log = shared.log.get().ok_or(Code::NoLeader)?;
         let made = match self {
             Self::Add { replica, address } => {
@@ -87,26 +87,26 @@ impl Change {
 
 /// Transfers the leadership so that the next leader can remove this replica. The returned error makes the
 /// calling code forward the request to the next leader.
-async fn transfer_leadership(log: &ReplicatedLog) -> Failure {
+async fn transfer_leadership(log: &ReplicatedLog) -> ApiError {
     match log.transfer_leadership(None).await {
         Ok(leader) => {
             tracing::info!(
                 leader,
                 "transferred the leadership so that this replica can be removed"
             );
-            Failure::from(Code::NoLeader)
+            ApiError::from(Code::NoLeader)
         }
         Err(TransferError::NoTarget) => failure(&MembershipError::LastVoter {
             replica: log.replica(),
         }),
         Err(TransferError::Stopped { reason }) => {
-            Failure::new(Code::Stopped, reason).with_applied(Applied::NotApplied)
+            ApiError::new(Code::Stopped, reason).with_applied(Applied::NotApplied)
         }
-        Err(error) => Failure::new(Code::NoLeader, error.to_string()),
+        Err(error) => ApiError::new(Code::NoLeader, error.to_string()),
     }
 }
 
-fn failure(error: &MembershipError) -> Failure {
+fn failure(error: &MembershipError) -> ApiError {
     let code = match error {
         MembershipError::NotLeader { .. } | MembershipError::NoQuorum => Code::NoLeader,
         MembershipError::ChangeInProgress => Code::MembersChanging,
@@ -122,5 +122,5 @@ fn failure(error: &MembershipError) -> Failure {
         MembershipError::IsLeader { .. } | MembershipError::Refused { .. } => Code::Internal,
         MembershipError::Unknown | MembershipError::Stopped { .. } => Code::MembersUnknown,
     };
-    Failure::new(code, error.to_string())
+    ApiError::new(code, error.to_string())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use triumvir_protocol::{Mode, ParticipantId, Payload, Submission, Terms, TxnId};
-use triumvir_wire::{Applied, Code, Failure, WireError, document, ids, message, v1};
+use triumvir_wire::{ApiError, Applied, Code, WireError, document, ids, message, v1};
 
 use crate::Config;
 use crate::state::trace_parent::TraceParent;
@@ -41,11 +41,11 @@ impl Checked {
         request: &mut v1::CommitRequest,
         config: &Config,
         clock: &ClusterClock,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, ApiError> {
         let size = request.encoded_len();
         if size > config.request_max_bytes {
             let detail = format!("{size} bytes; {} are allowed", config.request_max_bytes);
-            return Err(Failure::new(Code::RequestTooLarge, detail));
+            return Err(ApiError::new(Code::RequestTooLarge, detail));
         }
         request.own_id |= request.txn.is_empty();
         let txn = ids::client_txn("txn", &request.txn)?.unwrap_or_else(|| clock.new_txn());
@@ -82,7 +82,7 @@ impl Checked {
     /// Adjusts the error `IdInUse`. If a participant was replaced, its name now belongs to another
     /// participant, so a repetition of the same request has other content. The transaction with this id may
     /// then be this very request, so the error must not say "not applied".
-    pub(super) fn in_use(&self, directory: &Directory, failure: Failure) -> Failure {
+    pub(super) fn in_use(&self, directory: &Directory, failure: ApiError) -> ApiError {
         let replaced = |(name, _): &(String, Payload)| directory.was_replaced(name);
         if failure.code == Code::IdInUse && self.parts.iter().any(replaced) {
             return failure.with_applied(Applied::Unknown);
@@ -91,24 +91,25 @@ impl Checked {
     }
 
     /// Looks up the participants by name. `None` if there are none.
-    pub(super) fn resolve(&self, directory: &Directory) -> Result<Option<Resolved>, Failure> {
+    pub(super) fn resolve(&self, directory: &Directory) -> Result<Option<Resolved>, ApiError> {
         if self.parts.is_empty() {
             return Ok(None);
         }
         let find = |(name, payload): &(String, Payload)| match directory.id(name) {
             Some(id) => {
                 let kind = directory.kind(name).map_or("", |kind| &*kind.name);
-                document::check(kind, payload)
-                    .map_err(|error| Failure::new(Code::Malformed, format!("{name:?}: {error}")))?;
+                document::check(kind, payload).map_err(|error| {
+                    ApiError::new(Code::Malformed, format!("{name:?}: {error}"))
+                })?;
                 Ok((id, payload.clone()))
             }
             // The lost cluster may have committed it, so the error must not say "not applied".
-            None if directory.restored.covers(self.txn) => Err(Failure::from(Code::IdExpired)),
-            None => Err(Failure::new(Code::UnknownParticipant, format!("{name:?}"))),
+            None if directory.restored.covers(self.txn) => Err(ApiError::from(Code::IdExpired)),
+            None => Err(ApiError::new(Code::UnknownParticipant, format!("{name:?}"))),
         };
         let parts = self.parts.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         let terms = Terms::of(self.mode, &parts)
-            .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
+            .map_err(|error| ApiError::new(Code::Malformed, error.to_string()))?;
         let order = parts.iter().map(|(id, _)| *id).collect();
         let submission = Submission {
             txn: self.txn,
@@ -125,34 +126,37 @@ pub(super) fn check_not_ahead(
     txn: TxnId,
     config: &Config,
     clock: &ClusterClock,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let future = u64::try_from(config.future_max.as_millis()).unwrap_or(u64::MAX);
     let ahead = clock.ahead(txn);
     if ahead > future {
         let detail = format!("{ahead} ms ahead of the cluster's time; {future} ms are allowed");
-        return Err(Failure::new(Code::IdAhead, detail));
+        return Err(ApiError::new(Code::IdAhead, detail));
     }
     Ok(())
 }
 
-fn parts(parts: &[v1::Part], config: &Config) -> Result<Vec<(String, Payload)>, Failure> {
+fn parts(parts: &[v1::Part], config: &Config) -> Result<Vec<(String, Payload)>, ApiError> {
     if parts.len() > config.participants_max {
         let detail = format!("more than {}", config.participants_max);
-        return Err(Failure::new(Code::TooManyParticipants, detail));
+        return Err(ApiError::new(Code::TooManyParticipants, detail));
     }
     let mut names = BTreeSet::new();
     let check = |part: &v1::Part| {
         let name = part.participant.clone();
         if name.is_empty() {
-            return Err(Failure::new(Code::Malformed, "a part names no participant"));
+            return Err(ApiError::new(
+                Code::Malformed,
+                "a part names no participant",
+            ));
         }
         if !names.insert(name.clone()) {
-            return Err(Failure::new(Code::ParticipantTwice, format!("{name:?}")));
+            return Err(ApiError::new(Code::ParticipantTwice, format!("{name:?}")));
         }
         let (found, max) = (part.payload.len(), config.payload_max_bytes);
         if found > max {
             let detail = format!("{name:?}: {found} bytes; {max} are allowed");
-            return Err(Failure::new(Code::PayloadTooLarge, detail));
+            return Err(ApiError::new(Code::PayloadTooLarge, detail));
         }
         Ok((name, message::payload("part.payload", &part.payload)?))
     };

@@ -6,14 +6,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Response;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Claimant, Release, Then};
+use triumvir_protocol::sagas::{Claimant, Progress, Release, Then};
 use triumvir_wire::sagas::{self, Worker};
 use triumvir_wire::versions::{FLOW_LEVEL, PLAN_LEVEL};
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, Reason, ids, v1};
 
-use super::TransactionsService;
-use super::forward::{Call, Leader};
-use super::sagas::{end_of_wait, forward, millis_until};
+use super::{end_of_wait, forward, millis_until};
+use crate::api::service::Service;
+use crate::api::service::forward::{Call, Leader};
+use crate::state::commit::StepResult;
 use crate::state::sagas::{ReleaseCall, SagaCall, WorkerCall, permit};
 
 /// For how long the answer to a commit waits for the next step, which is normally applied in the same round.
@@ -21,14 +22,18 @@ const NEXT_WAIT: Duration = Duration::from_secs(1);
 const RENEWED_MAX: usize = 10_000;
 
 /// A claim with valid content.
-struct Claim {
+struct CheckedClaim {
     worker: Arc<Worker>,
     by: Claimant,
     nonce: u64,
 }
 
-impl TransactionsService {
-    async fn check_claim(&self, call: &Call, request: &v1::ClaimRequest) -> Result<Claim, Failure> {
+impl Service {
+    async fn check_claim(
+        &self,
+        call: &Call,
+        request: &v1::ClaimRequest,
+    ) -> Result<CheckedClaim, ApiError> {
         let (worker, by) = (Worker::try_from(request)?, sagas::claimant(request)?);
         permit(&call.origin, "worker", &worker.kind)?;
         self.await_saga_level().await?;
@@ -49,15 +54,15 @@ impl TransactionsService {
             text => triumvir_protocol::sagas::hash(text) as u64,
         };
         let worker = worker.into();
-        Ok(Claim { worker, by, nonce })
+        Ok(CheckedClaim { worker, by, nonce })
     }
 
     async fn claim_here(
         &self,
-        claim: &Claim,
+        claim: &CheckedClaim,
         after: Option<TxnId>,
         until: Instant,
-    ) -> Option<Result<v1::ClaimResponse, Failure>> {
+    ) -> Option<Result<v1::ClaimResponse, ApiError>> {
         let call = |reply| {
             SagaCall::Claim(WorkerCall {
                 worker: claim.worker.clone(),
@@ -76,7 +81,7 @@ impl TransactionsService {
         &self,
         call: Call,
         request: v1::ClaimRequest,
-    ) -> Result<v1::ClaimResponse, Failure> {
+    ) -> Result<v1::ClaimResponse, ApiError> {
         let claim = self.check_claim(&call, &request).await?;
         let until = end_of_wait(&call, request.wait_millis);
         let local = || self.claim_here(&claim, None, until);
@@ -93,12 +98,12 @@ impl TransactionsService {
         &self,
         call: Call,
         request: v1::RenewRequest,
-    ) -> Result<v1::RenewResponse, Failure> {
+    ) -> Result<v1::RenewResponse, ApiError> {
         let kind = sagas::word("a saga's kind", &request.kind)?;
         permit(&call.origin, "worker", &kind)?;
         if request.txns.len() > RENEWED_MAX {
             let detail = format!("more than {RENEWED_MAX} attempts");
-            return Err(Failure::new(Code::Malformed, detail));
+            return Err(ApiError::new(Code::Malformed, detail));
         }
         let txns = request.txns.iter().map(|txn| ids::txn("txns", txn));
         let txns = txns.collect::<Result<Vec<_>, _>>()?;
@@ -116,7 +121,7 @@ impl TransactionsService {
         &self,
         call: Call,
         request: v1::HeartbeatRequest,
-    ) -> Result<v1::HeartbeatResponse, Failure> {
+    ) -> Result<v1::HeartbeatResponse, ApiError> {
         let (kind, txn) = (
             sagas::word("a saga's kind", &request.kind)?,
             ids::txn("txn", &request.txn)?,
@@ -126,7 +131,10 @@ impl TransactionsService {
             .progress
             .as_deref()
             .map(|json| sagas::value("progress", json));
-        let progress = progress.transpose()?;
+        let number = request.number;
+        let progress = progress
+            .transpose()?
+            .map(|value| Progress { value, number });
         self.await_level(FLOW_LEVEL, "heartbeats").await?;
         let local = || {
             self.ask_sagas(|reply| SagaCall::Heartbeat(kind.clone(), txn, progress.clone(), reply))
@@ -139,8 +147,9 @@ impl TransactionsService {
         &self,
         call: Call,
         request: v1::CommitStepRequest,
-    ) -> Result<v1::CommitResponse, Failure> {
-        let result = sagas::value("result", &request.result)?;
+    ) -> Result<v1::CommitResponse, ApiError> {
+        let value = sagas::value("result", &request.result)
+            .map_err(|failure| ApiError::from(failure).because(Reason::BAD_RESULT))?;
         let (commit, outside) = self.check_outside(&call, request.request, &request.outside)?;
         self.await_saga_level().await?;
         let then = sagas::then(request.then.as_ref())?;
@@ -151,7 +160,7 @@ impl TransactionsService {
             self.await_level(FLOW_LEVEL, "branches, timers and children")
                 .await?;
         }
-        self.commit_with(call, commit, &outside, Some(&(result, then)))
+        self.commit_with(call, commit, &outside, Some(&StepResult { value, then }))
             .await
     }
 
@@ -159,7 +168,7 @@ impl TransactionsService {
         &self,
         call: Call,
         mut request: v1::AdvanceRequest,
-    ) -> Result<v1::AdvanceResponse, Failure> {
+    ) -> Result<v1::AdvanceResponse, ApiError> {
         let commit = request.commit.clone().unwrap_or_default();
         let next = request.next.get_or_insert_default();
         let claim = self.check_claim(&call, next).await?;
@@ -180,8 +189,8 @@ impl TransactionsService {
         call: &Call,
         txn: TxnId,
         commit: v1::CommitStepRequest,
-        claim: &Claim,
-    ) -> Result<v1::AdvanceResponse, Failure> {
+        claim: &CheckedClaim,
+    ) -> Result<v1::AdvanceResponse, ApiError> {
         let next = async {
             let claimed = self.claim_here(claim, Some(txn), call.deadline());
             claimed.await?.ok()?.attempt
@@ -204,7 +213,7 @@ impl TransactionsService {
         &self,
         call: Call,
         request: v1::AbortStepRequest,
-    ) -> Result<v1::OutcomeResponse, Failure> {
+    ) -> Result<v1::OutcomeResponse, ApiError> {
         let abort = &request.request.clone().unwrap_or_default();
         let (txn, how) = (
             self.txn(&abort.txn)?,

@@ -14,7 +14,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use triumvir_transport::Origin;
-use triumvir_wire::{Applied, Code, Failure};
+use triumvir_wire::{ApiError, Applied, Code};
 
 use super::deadline;
 use crate::observe::metrics;
@@ -37,15 +37,15 @@ pub(crate) struct Call {
     /// The error code for the caller if a leader may have accepted the call but did not answer in time.
     unanswered: Code,
     /// Who has made the call.
-    pub(super) origin: Origin,
+    pub(crate) origin: Origin,
     /// What an operator asks for with this call.
     action: Option<Arc<str>>,
 }
 
 /// The connection to another replica that leads.
 #[derive(Clone, Debug)]
-pub(super) struct Leader {
-    pub(super) channel: Channel,
+pub(crate) struct Leader {
+    pub(crate) channel: Channel,
     /// The time until the call's deadline.
     time_left: Duration,
     /// This replica's id.
@@ -56,7 +56,7 @@ pub(super) struct Leader {
 
 impl Leader {
     /// The request that forwards `message`.
-    pub(super) fn request<M>(&self, message: M) -> Request<M> {
+    pub(crate) fn request<M>(&self, message: M) -> Request<M> {
         let mut request = Request::new(message);
         request.set_timeout(self.time_left);
         let replica = MetadataValue::from(self.replica);
@@ -67,7 +67,7 @@ impl Leader {
 }
 
 impl Call {
-    pub(super) fn new(metadata: &MetadataMap, default: Duration, unanswered: Code) -> Self {
+    pub(crate) fn new(metadata: &MetadataMap, default: Duration, unanswered: Code) -> Self {
         Self {
             deadline: deadline::deadline(metadata, default),
             forwarded: metadata.contains_key(FORWARDED_METADATA),
@@ -89,29 +89,29 @@ impl Call {
     }
 
     /// Lets the leader record in the log what an operator asks for, before it carries out the call.
-    pub(super) fn audited(self, action: String) -> Self {
+    pub(crate) fn audited(self, action: String) -> Self {
         let action = Some(action.into());
         Self { action, ..self }
     }
 
-    pub(super) fn is_forwarded(&self) -> bool {
+    pub(crate) fn is_forwarded(&self) -> bool {
         self.forwarded
     }
 
-    pub(super) fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         self.deadline
     }
 
     /// Lets the leader answer the call: `local` if this replica leads, otherwise `remote`. `local` returns
     /// `None` if this replica has stopped leading.
-    pub(super) async fn at_leader<T, L, R>(
+    pub(crate) async fn at_leader<T, L, R>(
         &self,
         shared: &Shared,
         local: impl Fn() -> L,
         remote: impl Fn(Leader) -> R,
-    ) -> Result<T, Failure>
+    ) -> Result<T, ApiError>
     where
-        L: Future<Output = Option<Result<T, Failure>>>,
+        L: Future<Output = Option<Result<T, ApiError>>>,
         R: Future<Output = Result<T, Status>>,
     {
         let _open = shared.calls.token();
@@ -125,7 +125,7 @@ impl Call {
                 } else {
                     Code::NoLeader
                 };
-                return Err(Failure::new(stopped, "the replica has stopped"));
+                return Err(ApiError::new(stopped, "the replica has stopped"));
             }
             let (leads, known) = {
                 let now = view.borrow_and_update();
@@ -156,7 +156,7 @@ impl Call {
                 match timeout_at(self.deadline, answer).await {
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(status)) => {
-                        let failure = Failure::from_status(&status);
+                        let failure = ApiError::from_status(&status);
                         // A draining leader is about to be replaced: try again.
                         if failure.code != Code::Draining {
                             maybe_accepted |= retry_or_fail(failure, maybe_accepted)?;
@@ -185,10 +185,10 @@ impl Call {
         })
     }
 
-    fn unanswered(&self, maybe_accepted: bool) -> Failure {
+    fn unanswered(&self, maybe_accepted: bool) -> ApiError {
         match maybe_accepted {
-            true => Failure::from(self.unanswered),
-            false => Failure::from(Code::NoLeader),
+            true => ApiError::from(self.unanswered),
+            false => ApiError::from(Code::NoLeader),
         }
     }
 }
@@ -210,7 +210,7 @@ async fn unless_replaced<T>(
     tokio::select! {
         biased;
         answer = answer => answer,
-        () = replaced => Err(Failure::new(Code::Transport, "another replica leads now").into()),
+        () = replaced => Err(ApiError::new(Code::Transport, "another replica leads now").into()),
     }
 }
 
@@ -218,7 +218,7 @@ async fn unless_replaced<T>(
 /// value in `Ok` says whether a leader may have accepted the call.
 ///
 /// If an earlier attempt may have been accepted, a later refusal does not prove that nothing was applied.
-fn retry_or_fail(failure: Failure, maybe_accepted: bool) -> Result<bool, Failure> {
+fn retry_or_fail(failure: ApiError, maybe_accepted: bool) -> Result<bool, ApiError> {
     match failure.code {
         Code::NoLeader | Code::Unreachable => Ok(false),
         Code::OutcomeUnknown
@@ -232,7 +232,7 @@ fn retry_or_fail(failure: Failure, maybe_accepted: bool) -> Result<bool, Failure
         Code::UnknownSaga | Code::SagaConflict | Code::TooManySagas => Err(failure),
         // An earlier leader may have committed it before the horizon passed its id.
         Code::IdExpired if maybe_accepted => {
-            Err(Failure::new(Code::OutcomeUnknown, failure.detail))
+            Err(ApiError::new(Code::OutcomeUnknown, &failure.detail))
         }
         code if maybe_accepted && code.is_retryable() => Ok(true),
         _ if maybe_accepted && failure.applied == Applied::NotApplied => {
@@ -243,12 +243,12 @@ fn retry_or_fail(failure: Failure, maybe_accepted: bool) -> Result<bool, Failure
 }
 
 /// The status that the caller receives for `failure`, with the leader's address.
-pub(super) fn status(shared: &Shared, failure: Failure) -> Status {
+pub(crate) fn status(shared: &Shared, failure: ApiError) -> Status {
     refusal(shared, failure).into()
 }
 
 /// Counts and logs `failure` and adds the leader's address.
-pub(super) fn refusal(shared: &Shared, failure: Failure) -> Failure {
+pub(crate) fn refusal(shared: &Shared, failure: ApiError) -> ApiError {
     metrics::refused(failure.code);
     tracing::debug!(code = %failure.code, detail = failure.detail, "a call failed");
     let leader = shared.leader_hint().or(failure.leader.clone());
@@ -273,13 +273,13 @@ mod tests {
             );
         }
         sender.send_modify(|view| view.leader = Some(2));
-        let failure = Failure::from_status(&call.await.unwrap_err());
+        let failure = ApiError::from_status(&call.await.unwrap_err());
         assert_eq!(retry_or_fail(failure, false), Ok(true));
     }
 
     #[test]
     fn a_refusal_does_not_prove_that_an_earlier_attempt_was_not_applied() {
-        let retry = |code, maybe_accepted| retry_or_fail(Failure::from(code), maybe_accepted);
+        let retry = |code, maybe_accepted| retry_or_fail(ApiError::from(code), maybe_accepted);
         for maybe_accepted in [false, true] {
             assert_eq!(retry(Code::Unreachable, maybe_accepted), Ok(false));
             assert_eq!(retry(Code::Transport, maybe_accepted), Ok(true));

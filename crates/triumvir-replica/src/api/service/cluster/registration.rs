@@ -8,20 +8,20 @@ use triumvir_protocol::{
 };
 use triumvir_wire::v1::participants_client::ParticipantsClient;
 use triumvir_wire::versions::{JOURNAL_LEVEL, Versions};
-use triumvir_wire::{Code, Failure, ids, limits, v1};
+use triumvir_wire::{ApiError, Code, ids, limits, v1};
 
-use super::forward::{Call, Leader};
-use super::participants::{check_cluster, check_name};
+use crate::api::service::cluster::{check_cluster, check_name};
+use crate::api::service::forward::{Call, Leader};
 use crate::state::handle::Shared;
 use crate::state::input::{Input, RegisterCall, Registered, RegistrationError};
 
 const WENT_BACK: &str = "the database was restored, or a failover has lost writes";
 
-pub(super) async fn register(
+pub(crate) async fn register(
     shared: &Shared,
     call: Call,
     request: v1::RegisterRequest,
-) -> Result<v1::RegisterResponse, Failure> {
+) -> Result<v1::RegisterResponse, ApiError> {
     Versions::supported().agree(request.versions)?;
     check_cluster(shared, &request.cluster)?;
     check_name(&call.origin, &request.name)?;
@@ -34,7 +34,7 @@ pub(super) async fn register(
         let detail = format!(
             "a journal in a database needs feature level {JOURNAL_LEVEL}: all replicas must be upgraded, and answer once"
         );
-        return Err(Failure::new(Code::NoLeader, detail));
+        return Err(ApiError::new(Code::NoLeader, detail));
     }
     // While a running process repeats its registration, its sessions may tell a higher number.
     let journal_number = newest.and(request.journal_number);
@@ -66,7 +66,7 @@ pub(super) async fn register(
         tokio::select! {
             answer = client.register(forwarded) => answer.map(Response::into_inner),
             // The leader may hang together with the former holder, and commits wait for this call.
-            () = next_leader(shared) => Err(Failure::from(Code::NoAnswer).into()),
+            () = next_leader(shared) => Err(ApiError::from(Code::NoAnswer).into()),
         }
     };
     call.at_leader(shared, local, remote).await
@@ -81,7 +81,7 @@ async fn next_leader(shared: &Shared) {
     let _ = view.wait_for(|view| is_next(view.leader)).await;
 }
 
-fn record(request: &v1::RegisterRequest) -> Result<Register, Failure> {
+fn record(request: &v1::RegisterRequest) -> Result<Register, ApiError> {
     let register = Register {
         name: request.name.as_str().into(),
         disk: ids::disk("disk", &request.disk)?,
@@ -96,7 +96,7 @@ fn record(request: &v1::RegisterRequest) -> Result<Register, Failure> {
     };
     Record::Register(register.clone())
         .check()
-        .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
+        .map_err(|error| ApiError::new(Code::Malformed, error.to_string()))?;
     Ok(register)
 }
 
@@ -111,10 +111,10 @@ fn response(shared: &Shared, registered: &Registered) -> v1::RegisterResponse {
 }
 
 /// `in_database` says where the participant's journal is.
-fn refused(error: RegistrationError, in_database: bool) -> Failure {
+fn refused(error: RegistrationError, in_database: bool) -> ApiError {
     let old_copy = |detail: String| match in_database {
-        true => Failure::new(Code::OldCopy, format!("{WENT_BACK}: {detail}")),
-        false => Failure::new(Code::OldCopy, detail),
+        true => ApiError::new(Code::OldCopy, format!("{WENT_BACK}: {detail}")),
+        false => ApiError::new(Code::OldCopy, detail),
     };
     let refusal = match error {
         RegistrationError::Refused(refusal) => refusal,
@@ -122,7 +122,7 @@ fn refused(error: RegistrationError, in_database: bool) -> Failure {
             let detail = "the data directory was registered before, but never in this cluster: it belongs to \
                           another cluster of the same name, or this cluster has lost its state. Then stop it, and \
                           use `triumvir backup restore`";
-            return Failure::new(Code::WrongCluster, detail);
+            return ApiError::new(Code::WrongCluster, detail);
         }
         RegistrationError::Lacks(txn) => {
             return old_copy(format!(
@@ -146,11 +146,11 @@ fn refused(error: RegistrationError, in_database: bool) -> Failure {
                 "the name belongs to {id}, which has a data directory or another journal. To move from a directory, \
                  remove {id} first"
             );
-            return Failure::new(Code::OtherDisk, detail);
+            return ApiError::new(Code::OtherDisk, detail);
         }
         RegistrationRefused::Removed { id, .. } if in_database => {
             let detail = format!("the journal in this database belongs to {id}");
-            return Failure::new(Code::ParticipantRemoved, detail);
+            return ApiError::new(Code::ParticipantRemoved, detail);
         }
         RegistrationRefused::OtherName { .. } => Code::OtherName,
         RegistrationRefused::OtherDisk { .. } => Code::OtherDisk,
@@ -158,5 +158,5 @@ fn refused(error: RegistrationError, in_database: bool) -> Failure {
         RegistrationRefused::Replaced { .. } => Code::DiskReplaced,
         RegistrationRefused::Removed { .. } => Code::ParticipantRemoved,
     };
-    Failure::new(code, refusal.to_string())
+    ApiError::new(code, refusal.to_string())
 }

@@ -6,9 +6,9 @@ use triumvir_protocol::ParticipantId;
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::remove_participant_request::Who;
-use triumvir_wire::{Applied, Code, Failure, WireError, ids, v1};
+use triumvir_wire::{ApiError, Applied, Code, WireError, ids, v1};
 
-use super::forward::{Call, Leader};
+use crate::api::service::forward::{Call, Leader};
 use crate::state::handle::Shared;
 use crate::state::input::{Input, ParticipantSelector, RemovalReport};
 use crate::state::view::Directory;
@@ -20,11 +20,11 @@ use crate::time::clock::ClusterClock;
 ///
 /// If there is no such participant, or no leader answers in time. A removal without an answer may have been
 /// recorded.
-pub(super) async fn remove_participant(
+pub(crate) async fn remove_participant(
     shared: &Shared,
     call: Call,
     request: v1::RemoveParticipantRequest,
-) -> Result<v1::RemoveParticipantResponse, Failure> {
+) -> Result<v1::RemoveParticipantResponse, ApiError> {
     let force = request.force;
     let selector = selector(&request)?;
     check_caller(&call.origin, &selector, &shared.view().directory)?;
@@ -72,7 +72,7 @@ fn check_caller(
     origin: &Origin,
     selector: &ParticipantSelector,
     directory: &Directory,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let Some(caller) = origin.identity() else {
         return Ok(());
     };
@@ -87,7 +87,7 @@ fn check_caller(
         return Ok(());
     }
     let detail = format!("{caller} may only remove participants whose name it has taken over");
-    Err(Failure::new(Code::NotPermitted, detail))
+    Err(ApiError::new(Code::NotPermitted, detail))
 }
 
 /// The participant's id and its name.
@@ -98,14 +98,14 @@ fn named(shared: &Shared, id: ParticipantId) -> String {
     }
 }
 
-fn selector(request: &v1::RemoveParticipantRequest) -> Result<ParticipantSelector, Failure> {
+fn selector(request: &v1::RemoveParticipantRequest) -> Result<ParticipantSelector, ApiError> {
     match &request.who {
         None => Err(WireError::Missing { field: "who" }.into()),
         Some(Who::Participant(id)) => Ok(ParticipantSelector::Id(ids::participant(
             "participant",
             *id,
         )?)),
-        Some(Who::Name(_)) if request.force => Err(Failure::new(
+        Some(Who::Name(_)) if request.force => Err(ApiError::new(
             Code::Malformed,
             "name the participant to remove by its id: another participant may have its name by now",
         )),
@@ -113,13 +113,13 @@ fn selector(request: &v1::RemoveParticipantRequest) -> Result<ParticipantSelecto
     }
 }
 
-fn unknown(request: &v1::RemoveParticipantRequest) -> Failure {
+fn unknown(request: &v1::RemoveParticipantRequest) -> ApiError {
     let who = match &request.who {
         Some(Who::Participant(id)) => format!("p{id}"),
         Some(Who::Name(name)) => format!("{name:?}"),
         None => String::new(),
     };
-    Failure::new(Code::UnknownParticipant, who)
+    ApiError::new(Code::UnknownParticipant, who)
 }
 
 fn response(report: RemovalReport, clock: &ClusterClock) -> v1::RemoveParticipantResponse {

@@ -4,10 +4,10 @@ use tonic::Response;
 use triumvir_protocol::Record;
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::versions::LOSS_LEVEL;
-use triumvir_wire::{Code, Failure, WireError, v1};
+use triumvir_wire::{ApiError, Code, WireError, v1};
 
-use super::forward::{Call, Leader};
-use super::participants::check_name;
+use crate::api::service::cluster::check_name;
+use crate::api::service::forward::{Call, Leader};
 use crate::observe::heuristic;
 use crate::state::handle::Shared;
 use crate::state::input::{AuditedCall, Input};
@@ -17,13 +17,13 @@ use crate::state::input::{AuditedCall, Input};
 /// # Errors
 ///
 /// The report is invalid, or no leader answers in time. Retrying is safe.
-pub(super) async fn report(
+pub(crate) async fn report(
     shared: &Shared,
     call: Call,
     request: v1::ReportLossRequest,
-) -> Result<v1::ReportLossResponse, Failure> {
+) -> Result<v1::ReportLossResponse, ApiError> {
     if request.cluster != shared.config.cluster {
-        return Err(Failure::from(Code::WrongCluster));
+        return Err(ApiError::from(Code::WrongCluster));
     }
     let loss = request.loss.as_ref();
     let (name, loss) = loss.ok_or(WireError::Missing { field: "loss" })?.read()?;
@@ -35,7 +35,7 @@ pub(super) async fn report(
     };
     record
         .check()
-        .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
+        .map_err(|error| ApiError::new(Code::Malformed, error.to_string()))?;
     if shared.view.borrow().feature_level < LOSS_LEVEL {
         return Ok(v1::ReportLossResponse { recorded: false });
     }
@@ -62,11 +62,11 @@ pub(super) async fn report(
 /// # Errors
 ///
 /// There is no such participant, or no leader answers in time. Retrying is safe.
-pub(super) async fn acknowledge(
+pub(crate) async fn acknowledge(
     shared: &Shared,
     call: Call,
     request: v1::AcknowledgeLossRequest,
-) -> Result<v1::AcknowledgeLossResponse, Failure> {
+) -> Result<v1::AcknowledgeLossResponse, ApiError> {
     let by = call.origin.uri().to_owned();
     let (request, name, by) = (&request, request.participant.as_str(), &by);
     let local = || async move {
@@ -104,7 +104,7 @@ pub(super) async fn acknowledge(
 }
 
 /// Returns when `record` is applied. `None` if this replica does not lead.
-pub(super) async fn propose(shared: &Shared, record: Record, by: &str, action: &str) -> Option<()> {
+pub(crate) async fn propose(shared: &Shared, record: Record, by: &str, action: &str) -> Option<()> {
     let call = |reply| AuditedCall {
         record,
         by: by.to_owned(),
@@ -116,6 +116,6 @@ pub(super) async fn propose(shared: &Shared, record: Record, by: &str, action: &
         .await
 }
 
-fn unknown(name: &str) -> Failure {
-    Failure::new(Code::UnknownParticipant, format!("{name:?}"))
+fn unknown(name: &str) -> ApiError {
+    ApiError::new(Code::UnknownParticipant, format!("{name:?}"))
 }

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
 use tonic::Status;
 use triumvir_transport::Origin;
 use triumvir_wire::v1::transactions_client::TransactionsClient;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
 use super::forward::{Call, Leader};
 use crate::observe::causes;
@@ -39,10 +39,10 @@ type Watcher = (Arc<Shared>, Origin);
 /// # Errors
 ///
 /// If no leader is found before the deadline of `call`, or the replica is draining.
-pub(super) async fn watch(shared: Arc<Shared>, call: Call) -> Result<Events, Failure> {
+pub(crate) async fn watch(shared: Arc<Shared>, call: Call) -> Result<Events, ApiError> {
     let first = tokio::select! {
         biased;
-        () = shared.shutdown.draining() => return Err(Failure::from(Code::Draining)),
+        () = shared.shutdown.draining() => return Err(ApiError::from(Code::Draining)),
         first = at_leader(&shared, &call) => first?,
     };
     if call.is_forwarded() {
@@ -53,7 +53,7 @@ pub(super) async fn watch(shared: Arc<Shared>, call: Call) -> Result<Events, Fai
 }
 
 /// Streams the outcomes from the next leader on, until the replica drains.
-pub(super) fn watch_next(shared: Arc<Shared>, origin: Origin) -> Events {
+pub(crate) fn watch_next(shared: Arc<Shared>, origin: Origin) -> Events {
     let rest = stream::unfold((shared.clone(), origin), next).flatten();
     until_drained(&shared, rest)
 }
@@ -83,7 +83,7 @@ async fn next((shared, origin): Watcher) -> Option<(Events, Watcher)> {
 }
 
 /// The outcomes at the current leader, for as long as it leads and is reachable.
-async fn at_leader(shared: &Arc<Shared>, call: &Call) -> Result<Events, Failure> {
+async fn at_leader(shared: &Arc<Shared>, call: &Call) -> Result<Events, ApiError> {
     let local = || async {
         let (moved, outcomes) = (leader_changed(shared), shared.outcomes.subscribe());
         shared.view.borrow().leading?;

@@ -6,24 +6,24 @@ use std::sync::Arc;
 use tonic::{Response, Status};
 use triumvir_protocol::sagas::{SagaRecord, Schedule};
 use triumvir_wire::versions::FLOW_LEVEL;
-use triumvir_wire::{Code, Failure, sagas, v1};
+use triumvir_wire::{ApiError, Code, sagas, v1};
 
-use super::TransactionsService;
-use super::forward::{Call, Leader};
-use super::sagas::{action, forward, is_operator};
+use super::{action, forward, is_operator};
+use crate::api::service::Service;
+use crate::api::service::forward::{Call, Leader};
 use crate::state::sagas::{Change, SagaCall, permit};
 use crate::time::cron::Times;
 
-type Listed = Result<v1::SagaSchedulesResponse, Failure>;
+type Listed = Result<v1::SagaSchedulesResponse, ApiError>;
 
-impl TransactionsService {
+impl Service {
     pub(crate) async fn set_schedule(&self, call: Call, request: v1::SagaSchedule) -> Listed {
-        let malformed = |why: String| Failure::new(Code::Malformed, &*sagas::plain(&why));
+        let malformed = |why: String| ApiError::new(Code::Malformed, &*sagas::plain(&why));
         let zone = Some(&*request.zone)
             .filter(|zone| !zone.is_empty())
             .unwrap_or("UTC");
         let times = Times::new(request.cron.trim(), zone).map_err(malformed)?;
-        let next = times.after(self.shared.clock.millis());
+        let next = times.after(self.shared.clock.saga_millis());
         let schedule = Schedule {
             cron: request.cron.trim().into(),
             zone: zone.into(),
@@ -63,7 +63,7 @@ impl TransactionsService {
         let kind = match request.kind.as_str() {
             "" if permit(&call.origin, "saga", "").is_err() => {
                 let detail = "this certificate is limited to some kinds of sagas: name one";
-                return Err(Failure::new(Code::NotPermitted, detail));
+                return Err(ApiError::new(Code::NotPermitted, detail));
             }
             "" => "".into(),
             kind => sagas::word("a saga's kind", kind)?,
@@ -91,7 +91,7 @@ impl TransactionsService {
 }
 
 /// The kind of the schedule `name`, and the change that gives it this content.
-fn changed(call: &Call, name: &str, new: Option<Schedule>) -> Result<(Arc<str>, Change), Failure> {
+fn changed(call: &Call, name: &str, new: Option<Schedule>) -> Result<(Arc<str>, Change), ApiError> {
     let name = sagas::schedule_name(name)?;
     let text = match &new {
         Some(new) => format!("schedule {name} at {} in {}", new.cron, new.zone),

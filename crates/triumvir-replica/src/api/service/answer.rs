@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use triumvir_protocol::{AbortCause, Decision, ParticipantId, Payload, Reply, TxnId};
 use triumvir_wire::message::payload_bytes;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
 use crate::observe::causes::outcome;
 use crate::state::input::{Answered, Parts, Prepared};
@@ -16,7 +16,7 @@ pub(crate) fn commit(
     txn: TxnId,
     order: &[ParticipantId],
     answered: Answered,
-) -> Result<v1::CommitResponse, Failure> {
+) -> Result<v1::CommitResponse, ApiError> {
     let mut response = v1::CommitResponse {
         txn: ids::txn_bytes(txn),
         ..v1::CommitResponse::default()
@@ -45,9 +45,9 @@ pub(crate) fn commit(
             response.ended_otherwise = parts(names, ended_otherwise);
             (outcome(names, Decision::Abort, Some(&cause)), Vec::new())
         }
-        TransactionResult::Expired => return Err(Failure::from(Code::IdExpired)),
+        TransactionResult::Expired => return Err(ApiError::from(Code::IdExpired)),
         TransactionResult::NoRecord => {
-            return Err(Failure::new(Code::Internal, "commit found no record"));
+            return Err(ApiError::new(Code::Internal, "commit found no record"));
         }
     };
     Ok(v1::CommitResponse {
@@ -70,7 +70,7 @@ pub(crate) fn asked(
     names: &Directory,
     txn: TxnId,
     answered: Answered,
-) -> Result<v1::OutcomeResponse, Failure> {
+) -> Result<v1::OutcomeResponse, ApiError> {
     let ended = matches!(answered, Answered::Ended { .. });
     let (state, outcome, ended_otherwise) = match transaction_result(names, txn, answered)? {
         TransactionResult::Committed {
@@ -119,7 +119,7 @@ fn transaction_result(
     names: &Directory,
     txn: TxnId,
     answered: Answered,
-) -> Result<TransactionResult, Failure> {
+) -> Result<TransactionResult, ApiError> {
     match answered {
         Answered::Committed {
             results,
@@ -143,9 +143,9 @@ fn transaction_result(
             Reply::Aborted(cause) => Ok(TransactionResult::Aborted(cause, Parts::new())),
             Reply::Expired => Ok(TransactionResult::Expired),
             Reply::NoRecord => Ok(TransactionResult::NoRecord),
-            Reply::IdInUse => Err(Failure::from(Code::IdInUse)),
-            Reply::Busy => Err(Failure::from(Code::Busy)),
-            Reply::Contested => Err(Failure::from(Code::IdContested)),
+            Reply::IdInUse => Err(ApiError::from(Code::IdInUse)),
+            Reply::Busy => Err(ApiError::from(Code::Busy)),
+            Reply::Contested => Err(ApiError::from(Code::IdContested)),
         },
         Answered::Ended {
             ended,
@@ -164,10 +164,11 @@ fn transaction_result(
                 )
             }
         }),
-        Answered::TooManyOpen => Err(Failure::from(Code::TooManyOpen)),
-        Answered::MemoryBudget => Err(Failure::from(Code::MemoryBudget)),
-        Answered::Draining => Err(Failure::from(Code::Draining)),
-        Answered::Crowded => Err(Failure::new(
+        Answered::TooManyOpen => Err(ApiError::from(Code::TooManyOpen)),
+        Answered::MemoryBudget => Err(ApiError::from(Code::MemoryBudget)),
+        Answered::Refused(error) => Err(error),
+        Answered::Draining => Err(ApiError::from(Code::Draining)),
+        Answered::Crowded => Err(ApiError::new(
             Code::OutcomeUnknown,
             "the transaction is known, but too many callers wait for answers",
         )),
@@ -178,11 +179,11 @@ fn transaction_result(
         } => {
             let (name, since) = (names.name(participant), since.as_secs());
             let detail = format!("{name} has been down for {since} s: {why}");
-            Err(Failure::new(Code::ParticipantAway, detail))
+            Err(ApiError::new(Code::ParticipantAway, detail))
         }
         Answered::NotNamed(found) => {
             let detail = format!("not named: {}", prepared(names, &found));
-            Err(Failure::new(Code::PreparedElsewhere, detail))
+            Err(ApiError::new(Code::PreparedElsewhere, detail))
         }
         Answered::Expired(found) if found.is_empty() => Ok(TransactionResult::Expired),
         Answered::Expired(found) => Err(still_prepared(names, txn, &found)),
@@ -190,7 +191,7 @@ fn transaction_result(
 }
 
 /// The failure of a call for a forgotten transaction while `found` is prepared for it.
-fn still_prepared(names: &Directory, txn: TxnId, found: &Prepared) -> Failure {
+fn still_prepared(names: &Directory, txn: TxnId, found: &Prepared) -> ApiError {
     let settle = |(id, _): &(ParticipantId, String)| {
         let name = names.name(*id);
         format!("`triumvir participant settle {name} {txn} --as aborted --because expired`")
@@ -199,5 +200,5 @@ fn still_prepared(names: &Directory, txn: TxnId, found: &Prepared) -> Failure {
     commands.dedup();
     let (found, commands) = (prepared(names, found), commands.join(" and "));
     let detail = format!("still prepared, with its locks: {found}. To free it at once: {commands}");
-    Failure::new(Code::IdExpired, detail)
+    ApiError::new(Code::IdExpired, detail)
 }

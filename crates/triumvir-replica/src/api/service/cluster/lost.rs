@@ -4,9 +4,9 @@ use tonic::Response;
 use triumvir_protocol::Decision;
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::lost_request::Action;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
-use super::forward::{Call, Leader};
+use crate::api::service::forward::{Call, Leader};
 use crate::state::handle::Shared;
 use crate::state::input::{Input, LostAction, LostCall};
 
@@ -15,11 +15,11 @@ use crate::state::input::{Input, LostAction, LostCall};
 /// # Errors
 ///
 /// [`Code::RestoreUndecided`] if that is not possible, or no leader answers in time.
-pub(super) async fn lost(
+pub(crate) async fn lost(
     shared: &Shared,
     call: Call,
     request: v1::LostRequest,
-) -> Result<v1::LostResponse, Failure> {
+) -> Result<v1::LostResponse, ApiError> {
     let (action, text) = action(&request)?;
     if !matches!(action, LostAction::List) {
         call.origin
@@ -46,7 +46,7 @@ pub(super) async fn lost(
 }
 
 /// What to do, and the text for the audit log.
-fn action(request: &v1::LostRequest) -> Result<(LostAction, String), Failure> {
+fn action(request: &v1::LostRequest) -> Result<(LostAction, String), ApiError> {
     let because = &request.because;
     match &request.action {
         None => Ok((LostAction::List, String::new())),
@@ -61,7 +61,7 @@ fn action(request: &v1::LostRequest) -> Result<(LostAction, String), Failure> {
                 v1::Decision::Commit => (Decision::Commit, "committed"),
                 v1::Decision::Abort => (Decision::Abort, "aborted"),
                 v1::Decision::Unspecified => {
-                    return Err(Failure::new(Code::Malformed, "decide.outcome is missing"));
+                    return Err(ApiError::new(Code::Malformed, "decide.outcome is missing"));
                 }
             };
             let action = LostAction::Decide {

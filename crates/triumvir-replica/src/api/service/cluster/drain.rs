@@ -2,9 +2,9 @@
 
 use tonic::Response;
 use triumvir_wire::v1::cluster_client::ClusterClient;
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::{ApiError, Code, v1};
 
-use super::forward::{Call, Leader};
+use crate::api::service::forward::{Call, Leader};
 use crate::state::handle::Shared;
 use crate::state::input::{DrainCall, Input};
 
@@ -13,11 +13,11 @@ use crate::state::input::{DrainCall, Input};
 /// # Errors
 ///
 /// If there is no such participant, or no leader answers in time. Repeating the call is safe.
-pub(super) async fn drain_participant(
+pub(crate) async fn drain_participant(
     shared: &Shared,
     call: Call,
     request: v1::DrainParticipantRequest,
-) -> Result<v1::DrainParticipantResponse, Failure> {
+) -> Result<v1::DrainParticipantResponse, ApiError> {
     let (request, by) = (&request, call.origin.clone());
     let by = &by;
     let local = || async move {
@@ -30,7 +30,7 @@ pub(super) async fn drain_participant(
             })
         };
         let answered = shared.ask(drain).await?;
-        let unknown = || Failure::new(Code::UnknownParticipant, format!("{:?}", request.name));
+        let unknown = || ApiError::new(Code::UnknownParticipant, format!("{:?}", request.name));
         let response = |recorded| v1::DrainParticipantResponse { recorded };
         Some(answered.map(response).ok_or_else(unknown))
     };

@@ -2,9 +2,9 @@
 
 use triumvir_protocol::TxnId;
 use triumvir_transport::{Identity, Origin};
-use triumvir_wire::{Failure, v1};
+use triumvir_wire::{ApiError, v1};
 
-use super::TransactionsService;
+use super::Service;
 use crate::state::input::Input;
 
 /// The word with which a participant refuses such a client. Its text is about the client.
@@ -13,13 +13,13 @@ const NOT_PERMITTED: &str = "not-permitted";
 /// A caller whose certificate is limited.
 pub(super) struct Limited(Identity);
 
-impl TransactionsService {
+impl Service {
     /// Runs `act`, which can change the transaction `txn`, if the caller may. `None` if this replica has stopped leading.
     pub(super) async fn if_permitted<T>(
         &self,
         (txn, origin): (TxnId, &Origin),
-        act: impl Future<Output = Option<Result<T, Failure>>>,
-    ) -> Option<Result<T, Failure>> {
+        act: impl Future<Output = Option<Result<T, ApiError>>>,
+    ) -> Option<Result<T, ApiError>> {
         let _admitted = match origin.limited_client() {
             None => None,
             Some(_) => {
@@ -37,7 +37,7 @@ impl TransactionsService {
 
 impl Limited {
     /// Takes from `answer` what `origin` may not see.
-    pub(super) fn filter<T: Answer>(origin: &Origin, mut answer: T) -> Result<T, Failure> {
+    pub(super) fn filter<T: Answer>(origin: &Origin, mut answer: T) -> Result<T, ApiError> {
         if let Some(caller) = origin.limited_client().and_then(|_| origin.identity()) {
             answer.restrict(&Self(caller))?;
         }
@@ -62,20 +62,20 @@ impl Limited {
 
 /// An answer that can contain the data of participants.
 pub(super) trait Answer {
-    fn restrict(&mut self, caller: &Limited) -> Result<(), Failure>;
+    fn restrict(&mut self, caller: &Limited) -> Result<(), ApiError>;
 }
 
 impl Answer for v1::CommitResponse {
     /// A participant that the caller may not use has results only if another client has made this request first.
-    fn restrict(&mut self, caller: &Limited) -> Result<(), Failure> {
+    fn restrict(&mut self, caller: &Limited) -> Result<(), ApiError> {
         caller.hide_reason(&mut self.outcome);
         let mut parts = self.results.iter();
-        parts.try_for_each(|part| caller.0.check_use(&part.participant))
+        parts.try_for_each(|part| Ok(caller.0.check_use(&part.participant)?))
     }
 }
 
 impl Answer for v1::OutcomeResponse {
-    fn restrict(&mut self, caller: &Limited) -> Result<(), Failure> {
+    fn restrict(&mut self, caller: &Limited) -> Result<(), ApiError> {
         caller.hide_reason(&mut self.outcome);
         Ok(())
     }
@@ -83,7 +83,7 @@ impl Answer for v1::OutcomeResponse {
 
 impl Answer for v1::TransactionDescription {
     /// The timeline repeats the reasons.
-    fn restrict(&mut self, caller: &Limited) -> Result<(), Failure> {
+    fn restrict(&mut self, caller: &Limited) -> Result<(), ApiError> {
         let is_foreign = |branch: &v1::Branch| caller.0.check_use(&branch.participant).is_err();
         if caller.hide_reason(&mut self.outcome) || self.branches.iter().any(is_foreign) {
             self.timeline.clear();

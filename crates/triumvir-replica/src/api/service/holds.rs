@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use tonic::Response;
-use triumvir_wire::{Code, Failure, ids, v1};
+use triumvir_wire::{ApiError, Code, ids, v1};
 
-use super::TransactionsService;
+use super::Service;
 use super::forward::{Call, Leader};
 use crate::state::input::{HoldCall, Input};
 
-impl TransactionsService {
+impl Service {
     /// Holds back the commits at some participants. Returns when readers see every earlier commit there.
     ///
     /// # Errors
@@ -19,7 +19,7 @@ impl TransactionsService {
         &self,
         call: Call,
         mut request: v1::HoldRequest,
-    ) -> Result<v1::HoldResponse, Failure> {
+    ) -> Result<v1::HoldResponse, ApiError> {
         // The owner task gets each participant once, however often it is named.
         request.participants.sort_unstable();
         request.participants.dedup();
@@ -27,7 +27,7 @@ impl TransactionsService {
         let id = ids::number("hold", &request.hold)?;
         if request.participants.is_empty() {
             let detail = "`participants` must name at least one participant";
-            return Err(Failure::new(Code::Malformed, detail));
+            return Err(ApiError::new(Code::Malformed, detail));
         }
         if let Some(caller) = call.origin.identity() {
             let mut names = request.participants.iter();
@@ -66,7 +66,7 @@ impl TransactionsService {
         &self,
         call: Call,
         request: v1::EndHoldRequest,
-    ) -> Result<v1::EndHoldResponse, Failure> {
+    ) -> Result<v1::EndHoldResponse, ApiError> {
         let (shared, request) = (&*self.shared, &request);
         let id = ids::number("hold", &request.hold)?;
         let origin = &call.origin;
@@ -79,7 +79,7 @@ impl TransactionsService {
             let stood = shared.ask(end).await?;
             Some(match leads && stood {
                 true => Ok(v1::EndHoldResponse {}),
-                false => Err(Failure::from(Code::HoldEnded)),
+                false => Err(ApiError::from(Code::HoldEnded)),
             })
         };
         let remote = |leader: Leader| async move {

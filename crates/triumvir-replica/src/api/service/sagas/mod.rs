@@ -1,0 +1,337 @@
+//! What applications and operators ask about sagas.
+
+mod clock;
+mod schedules;
+mod signals;
+mod workers;
+
+use std::future::Future;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+use triumvir_protocol::sagas::{SagaName, SagaRecord};
+use triumvir_transport::Role;
+use triumvir_wire::sagas::{self, WAIT_MAX};
+use triumvir_wire::v1::sagas_client::SagasClient;
+use triumvir_wire::versions::{FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
+use triumvir_wire::{ApiError, Code, ids, limits, v1};
+
+use crate::api::service::Service;
+use crate::api::service::checked::check_not_ahead;
+use crate::api::service::forward::{Call, Leader};
+use crate::state::input::Input;
+use crate::state::sagas::{Action, Answer, Change, SagaCall, permit};
+
+const LIST_DEFAULT: u32 = 100;
+const LIST_MAX: u32 = 1000;
+/// A wait ends so long before the call's deadline, because the owner looks at it only on ticks.
+const WAIT_MARGIN: Duration = Duration::from_millis(500);
+
+pub(super) type Described = Result<v1::SagaDescription, ApiError>;
+
+pub(super) fn client(leader: &Leader) -> SagasClient<Channel> {
+    SagasClient::new(leader.channel.clone()).max_decoding_message_size(limits::RESPONSE_BYTES_MAX)
+}
+
+/// The closure that forwards `request` to the leader's `method`.
+macro_rules! forward {
+    ($method:ident, $request:expr) => {
+        |leader: Leader| {
+            let request = leader.request($request);
+            async move {
+                $crate::api::service::sagas::client(&leader)
+                    .$method(request)
+                    .await
+                    .map(Response::into_inner)
+            }
+        }
+    };
+}
+pub(super) use forward;
+
+impl Service {
+    /// How long a call may take that waits for `wait_millis`, unless it has a deadline of its own.
+    pub(crate) fn time_with_wait(&self, wait_millis: u64) -> Duration {
+        self.shared.config.call_timeout + Duration::from_millis(wait_millis).min(WAIT_MAX)
+    }
+
+    pub(crate) async fn start_saga(&self, call: Call, request: v1::StartSagaRequest) -> Described {
+        let name = permitted(&call, &request.name)?;
+        let txn = ids::client_txn("txn", &request.txn)?;
+        if let Some(txn) = txn {
+            check_not_ahead(txn, &self.shared.config, &self.shared.clock)?;
+        }
+        let record = SagaRecord::Start {
+            name: name.clone(),
+            input: sagas::value("input", &request.input)?,
+            txn,
+        };
+        let audit = is_operator(&call).then(|| action(&call, format!("start saga {name}")));
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(start, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn cancel_saga(
+        &self,
+        call: Call,
+        request: v1::CancelSagaRequest,
+    ) -> Described {
+        let name = permitted(&call, &request.name)?;
+        let audit = match sagas::because("a cancel", &request.because) {
+            Ok(because) => Some(format!("cancel saga {name}: {because}")),
+            Err(_) => is_operator(&call).then(|| format!("cancel saga {name}")),
+        };
+        let (record, audit) = (
+            SagaRecord::Cancel(name.clone()),
+            audit.map(|text| action(&call, text)),
+        );
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(cancel, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn resolve_saga(
+        &self,
+        call: Call,
+        request: v1::ResolveSagaRequest,
+    ) -> Described {
+        let name = sagas::name(&request.name)?;
+        let (text, record) = match request.skip.as_ref().map(sagas::skip).transpose()? {
+            None => (
+                format!("retry saga {name}"),
+                SagaRecord::Retry(name.clone()),
+            ),
+            Some(skip) => {
+                if skip.repeats > 0 || skip.goto.is_some() {
+                    self.await_level(FLOW_LEVEL, "loops and branches").await?;
+                }
+                let what = if skip.undo {
+                    "the compensation of"
+                } else {
+                    "step"
+                };
+                let how = if skip.result.is_some() {
+                    "done"
+                } else {
+                    "refused"
+                };
+                let text = format!(
+                    "skip {what} {} of saga {name} as {how}: {}",
+                    skip.step, skip.because
+                );
+                (text, SagaRecord::Skip(name.clone(), skip))
+            }
+        };
+        let audit = Some(action(&call, text));
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(resolve, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn terminate_saga(
+        &self,
+        call: Call,
+        request: v1::TerminateSagaRequest,
+    ) -> Described {
+        let name = sagas::name(&request.name)?;
+        let because = sagas::because("to terminate a saga", &request.because)?;
+        self.await_level(PLAN_LEVEL, "terminations").await?;
+        let audit = Some(action(&call, format!("terminate saga {name}: {because}")));
+        let record = SagaRecord::Terminate(name.clone(), because);
+        self.change(
+            call,
+            Change {
+                name,
+                record,
+                audit,
+            },
+            forward!(terminate, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn saga_plans(
+        &self,
+        call: Call,
+        request: v1::SagaPlansRequest,
+    ) -> Result<v1::SagaPlansResponse, ApiError> {
+        let kind = match request.kind.as_str() {
+            "" if !request.forget => "".into(),
+            kind => sagas::word("a saga's kind", kind)?,
+        };
+        if request.forget {
+            call.origin.check_may_change("withdraw plans")?;
+        }
+        self.await_level(PLAN_LEVEL, "declared plans").await?;
+        let text = format!("forget the plans of the sagas {kind} whose workers are gone");
+        let forget = request.forget.then(|| action(&call, text));
+        let local = || self.ask_sagas(|reply| SagaCall::Plans(kind.clone(), forget.clone(), reply));
+        call.at_leader(&self.shared, local, forward!(plans, request.clone()))
+            .await
+    }
+
+    pub(super) async fn change<R>(
+        &self,
+        call: Call,
+        change: Change,
+        remote: impl Fn(Leader) -> R,
+    ) -> Described
+    where
+        R: Future<Output = Result<v1::SagaDescription, Status>>,
+    {
+        self.await_saga_level().await?;
+        let local = || self.ask_sagas(|reply| SagaCall::Change(change.clone(), reply));
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    pub(crate) async fn describe_saga(
+        &self,
+        call: Call,
+        request: v1::DescribeSagaRequest,
+    ) -> Described {
+        let name = permitted(&call, &request.name)?;
+        self.await_saga_level().await?;
+        let until = end_of_wait(&call, request.wait_millis);
+        let local = || self.ask_sagas(|reply| SagaCall::Describe(name.clone(), until, reply));
+        let rest = || v1::DescribeSagaRequest {
+            wait_millis: millis_until(until),
+            ..request.clone()
+        };
+        self.unless_draining(call.at_leader(&self.shared, local, forward!(describe, rest())))
+            .await
+    }
+
+    pub(crate) async fn list_sagas(
+        &self,
+        call: Call,
+        request: v1::ListSagasRequest,
+    ) -> Result<v1::ListSagasResponse, ApiError> {
+        let local = || self.list_here(request.clone());
+        let forward = forward!(list, request.clone());
+        let remote = |leader| async {
+            match forward(leader).await {
+                // A leader of an earlier version.
+                Err(_) if self.shared.view.borrow().feature_level < SAGA_LEVEL => {
+                    Ok(v1::ListSagasResponse::default())
+                }
+                answer => answer,
+            }
+        };
+        call.at_leader(&self.shared, local, remote).await
+    }
+
+    /// A search through many sagas asks the owner several times.
+    async fn list_here(
+        &self,
+        mut request: v1::ListSagasRequest,
+    ) -> Option<Result<v1::ListSagasResponse, ApiError>> {
+        let limit = match request.limit {
+            0 => LIST_DEFAULT,
+            limit => limit.min(LIST_MAX),
+        };
+        let mut found = Vec::new();
+        loop {
+            request.limit = limit - found.len() as u32;
+            let (mut response, last) = match self
+                .ask_sagas(|reply| SagaCall::List(request.clone(), reply))
+                .await?
+            {
+                Ok(answer) => answer,
+                Err(failure) => return Some(Err(failure)),
+            };
+            found.append(&mut response.sagas);
+            match last {
+                Some(last) => request.after = last.to_string(),
+                None => {
+                    return Some(Ok(v1::ListSagasResponse {
+                        sagas: found,
+                        ..response
+                    }));
+                }
+            }
+        }
+    }
+
+    pub(super) async fn ask_sagas<T>(
+        &self,
+        call: impl FnOnce(Answer<T>) -> SagaCall,
+    ) -> Option<Result<T, ApiError>> {
+        self.shared
+            .ask(|reply| Input::Saga(Box::new(call(reply))))
+            .await
+    }
+
+    /// A replica that stops does not wait for calls that may take a minute.
+    pub(super) async fn unless_draining<T>(
+        &self,
+        answer: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            () = self.shared.shutdown.draining() => Err(Code::Draining.into()),
+        }
+    }
+
+    pub(super) async fn await_saga_level(&self) -> Result<(), ApiError> {
+        self.await_level(SAGA_LEVEL, "sagas").await
+    }
+
+    pub(super) async fn await_level(&self, level: u32, what: &str) -> Result<(), ApiError> {
+        self.shared.await_level(level, what).await
+    }
+}
+
+/// For applications, these calls are part of their normal work.
+pub(super) fn is_operator(call: &Call) -> bool {
+    call.origin
+        .identity()
+        .is_some_and(|identity| identity.role() == Role::Operator)
+}
+
+pub(super) fn action(call: &Call, text: String) -> Action {
+    Action {
+        by: call.origin.uri().into(),
+        action: sagas::plain(&text),
+    }
+}
+
+pub(super) fn permitted(call: &Call, name: &str) -> Result<SagaName, ApiError> {
+    let name = sagas::name(name)?;
+    permit(&call.origin, "saga", name.kind())?;
+    Ok(name)
+}
+
+pub(super) fn end_of_wait(call: &Call, wait_millis: u64) -> Instant {
+    let now = Instant::now();
+    let most = call.deadline().saturating_duration_since(now + WAIT_MARGIN);
+    now + Duration::from_millis(wait_millis).min(WAIT_MAX).min(most)
+}
+
+pub(super) fn millis_until(until: Instant) -> u64 {
+    until.saturating_duration_since(Instant::now()).as_millis() as u64
+}

@@ -1,0 +1,114 @@
+//! Turns what the processes of the releases up to ebf3a2f2 say into today's fields. No other module reads their sentences, but
+//! for `sagas::released` in `triumvir-protocol`, which reads those of the log.
+
+pub use triumvir_protocol::sagas::released::{says_took_effect, took_effect};
+
+use crate::document::publish::Blame;
+use crate::versions::{FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
+use crate::{Code, Failure, Reason, v1};
+
+const QUEUE_FULL: &str = ": its queue is full: it holds 256 signals with 64 KiB at most";
+const ENDING: &str = ": it is about to end, and the signal can only then start a new one";
+const TOO_OLD: &str = ": all replicas must be upgraded, and answer once";
+const NO_SESSION: &str =
+    "it had the lock when it was last heard, but it has no session with the replica";
+
+/// The reason of a failure that came without one.
+pub(crate) fn reason(Failure { code, detail, .. }: &Failure) -> Reason {
+    match code {
+        Code::TooManySagas if detail.ends_with(QUEUE_FULL) => Reason::QUEUE_FULL,
+        Code::TooManySagas if detail.ends_with(ENDING) => Reason::SAGA_ENDING,
+        Code::NoLeader if detail.ends_with(TOO_OLD) => Reason::FEATURE_LEVEL,
+        Code::Malformed | Code::RequestTooLarge if detail.starts_with("`result`") => {
+            Reason::BAD_RESULT
+        }
+        code => (*code).into(),
+    }
+}
+
+/// The feature level of the cluster that has handed out `attempt`, or a lower one.
+#[must_use]
+pub fn feature_level(attempt: &v1::SagaAttempt) -> u32 {
+    match attempt.feature_level {
+        0 if attempt.visit > 0 => FLOW_LEVEL,
+        0 if attempt.lease_millis > 0 => PLAN_LEVEL,
+        0 => SAGA_LEVEL,
+        level => level,
+    }
+}
+
+/// Reads the refusal of a broker's adapter, such as `message 7: …`.
+#[must_use]
+pub fn blame(detail: &str) -> Blame {
+    let numbered = detail.strip_prefix("message ").and_then(|rest| {
+        let (number, why) = rest.split_once(": ")?;
+        Some((number.parse::<u32>().ok()?, why))
+    });
+    let (message, why) = numbered.unzip();
+    let why = why.unwrap_or(detail).to_owned();
+    Blame { message, why }
+}
+
+/// What keeps a copy from working. A copy of 634e3262 tells only the error code.
+#[must_use]
+pub fn copy_fault(copy: &v1::CopyTrouble) -> v1::CopyFault {
+    let has = |code: Code| copy.why.contains(code.as_str());
+    match copy.fault() {
+        v1::CopyFault::Unspecified if copy.why == NO_SESSION => v1::CopyFault::NoSession,
+        v1::CopyFault::Unspecified if has(Code::OldCopy) => v1::CopyFault::JournalOld,
+        v1::CopyFault::Unspecified if has(Code::OtherDisk) || has(Code::ParticipantRemoved) => {
+            v1::CopyFault::JournalMissing
+        }
+        v1::CopyFault::Unspecified if has(Code::WrongCluster) => v1::CopyFault::JournalForeign,
+        fault => fault,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_a_refused_message_is_read_and_written_as_released() {
+        for (detail, number) in [
+            ("message 7: too large: 9 MiB", Some(7)),
+            ("message x: no", None),
+        ] {
+            assert_eq!(blame(detail).message, number);
+            assert_eq!(blame(detail).to_string(), detail);
+        }
+    }
+
+    #[test]
+    fn the_sentences_of_released_replicas_have_reasons() {
+        for (code, detail, word) in [
+            (
+                Code::TooManySagas,
+                "cart/1: its queue is full: it holds 256 signals with 64 KiB at most",
+                "queue-full",
+            ),
+            (
+                Code::TooManySagas,
+                "cart/1: it is about to end, and the signal can only then start a new one",
+                "saga-ending",
+            ),
+            (
+                Code::TooManySagas,
+                "9 are open, which is `sagas_max`",
+                "too-many-sagas",
+            ),
+            (
+                Code::NoLeader,
+                "schedules need feature level 9: all replicas must be upgraded, and answer once",
+                "feature-level",
+            ),
+            (
+                Code::Malformed,
+                "`result` is not valid JSON: EOF",
+                "bad-result",
+            ),
+        ] {
+            assert_eq!(reason(&Failure::new(code, detail)).as_str(), word);
+        }
+    }
+}
