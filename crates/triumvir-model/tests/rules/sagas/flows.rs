@@ -86,7 +86,7 @@ fn a_late_child_does_not_resume_a_restored_parent() {
         parent
             .stuck
             .as_ref()
-            .is_some_and(|why| why.contains("restored")),
+            .is_some_and(|stuck| stuck.why().contains("restored")),
         "{parent:?}"
     );
 }

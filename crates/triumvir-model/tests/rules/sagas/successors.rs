@@ -195,7 +195,7 @@ impl Model for Run {
             // No saga is buried while it has work to do.
             Event::OnlyTheTombstoneStays
                 if state.saga()?.timer().is_some()
-                    || state.saga()?.late_senders().next().is_some() =>
+                    || state.saga()?.mailbox.late_senders().next().is_some() =>
             {
                 return None;
             }

@@ -88,8 +88,8 @@ impl State {
             self.saga(saga).expect("claimed").clone(),
             self.lives[saga].clone(),
         );
-        self.check(LONG, own.progress.as_deref() == life.progress);
-        if own.back {
+        self.check(LONG, own.step.progress.as_deref() == life.progress);
+        if own.path.back {
             return;
         }
         let step = own.current().map(|step| step.name.clone());
@@ -119,7 +119,7 @@ impl State {
         if let Some(known) = life.keys.get(&key).filter(|_| step.kind == StepKind::Call) {
             return *known;
         }
-        if !own.back {
+        if !own.path.back {
             life.effects += 1;
             life.standing.push((life.effects, step.name.clone()));
             life.keys.insert(key, life.effects);

@@ -178,7 +178,7 @@ impl Run {
             match (state.attempt(saga), own.current()) {
                 (Some((_, true)), _) => events.push(Commits { saga }),
                 (Some(_), Some(step)) => {
-                    let is_free = !own.back && state.lives[saga].done < self.steps_max;
+                    let is_free = !own.path.back && state.lives[saga].done < self.steps_max;
                     let count = if is_free {
                         (self.choices)(&step.name).len()
                     } else {
@@ -221,7 +221,10 @@ impl Run {
     fn work(&self, state: &mut State, saga: usize, choice: usize) -> Option<()> {
         let (txn, own) = (state.working(saga)?, state.saga(saga)?);
         let then = (self.choices)(&own.current()?.name).remove(choice);
-        let (task, is_call) = (own.current()?.task(own.back), own.is_at(StepKind::Call));
+        let (task, is_call) = (
+            own.current()?.task(own.path.back),
+            own.is_at(StepKind::Call),
+        );
         let effect = is_call.then(|| state.take_effect(saga));
         let value = effect.unwrap_or(state.lives[saga].effects + 1);
         let digest = Some(DIGEST).filter(|_| !is_call);
@@ -252,7 +255,7 @@ impl Run {
             Works { saga, choice } => self.work(state, saga, choice)?,
             Commits { saga } => {
                 let own = state.saga(saga)?;
-                let (task, attempt) = (own.current()?.task(own.back), own.attempt.clone()?);
+                let (task, attempt) = (own.current()?.task(own.path.back), own.attempt.clone()?);
                 let effect = state.take_effect(saga);
                 state.note_end(&self.plans[saga], saga, (&task, effect), &attempt.then);
                 state.end(attempt.binding.txn, Decision::Commit);
@@ -264,7 +267,7 @@ impl Run {
             Refuses { saga } => {
                 let (txn, own) = (state.working(saga)?, state.saga(saga)?);
                 // A provider answers a key as before.
-                (!own.back && !state.lives[saga].keys.contains_key(&own.key(&name(saga))))
+                (!own.path.back && !state.lives[saga].keys.contains_key(&own.key(&name(saga))))
                     .then_some(())?;
                 state.is_excused |= state.lives[saga].has_pivoted;
                 state.record(SagaRecord::Release(
@@ -299,7 +302,8 @@ impl Run {
             OperatorRetries => state.record(SagaRecord::Retry(name(0)))?,
             OperatorDoesTheStep => {
                 let task = state.saga(0)?.need()??;
-                let (repeats, effect) = (state.saga(0)?.current_repeats(), state.take_effect(0));
+                let (repeats, effect) =
+                    (state.saga(0)?.path.current_repeats(), state.take_effect(0));
                 let then = Then {
                     goto: Some(Goto::Step(task.step.clone())),
                     ..Then::default()
