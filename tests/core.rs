@@ -19,3 +19,4 @@ mod removal;
 pub(crate) mod sagas;
 mod security;
 pub(crate) mod service;
+mod turns;

@@ -10,7 +10,7 @@ use triumvir_transport::Role;
 use triumvir_wire::{ids, v1};
 
 /// Calls one replica over HTTP.
-pub(crate) struct Application(String);
+pub(crate) struct Application(pub(crate) String);
 
 impl Application {
     pub(crate) fn at(system: &System, replica: &ProcessName) -> anyhow::Result<Self> {

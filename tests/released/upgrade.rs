@@ -4,6 +4,8 @@
 //! feature level. `cargo xtask upgrade` runs the same tests between two real revisions: then [`EARLIER`]
 //! names the binary of the earlier one.
 
+mod workers;
+
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
