@@ -17,6 +17,10 @@ pub(crate) const REPLICAS: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
 const REFUSED: &[(&[&str], &[&str])] = &[
     (&["server"], &["replicas", "timeout", "token_file"]),
     (&["demo"], &["replicas", "timeout", "tls", "token_file"]),
+    (
+        &["test-server"],
+        &["replicas", "timeout", "tls", "token_file"],
+    ),
     (&["dev"], &["replicas", "timeout", "tls", "token_file"]),
     (
         &["conformance"],

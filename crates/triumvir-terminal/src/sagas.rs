@@ -112,6 +112,9 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "stuck" if is_at_join(saga) => {
             "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
         }
+        "stuck" if saga.took_effect && (saga.cause.is_some() || !may_turn(saga)) => {
+            "Its work is there, but the cluster has not taken its result. Skip it as done, with a result that fits."
+        }
         "stuck" if saga.took_effect => {
             "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
         }

@@ -54,7 +54,7 @@ impl<D: Database> Adapter for D {
             }
         };
         let known = frame.orphans();
-        let unasked = Waits::For("a commit request".into());
+        let unasked = Waits::For(orphans::UNASKED.into());
         let prepared = found.into_iter().map(|(name, orphan)| {
             let is_asked = |txn| {
                 let branch = frame.journal.branch(txn);

@@ -60,7 +60,13 @@ pub enum Verdict {
     LeaveToOperator(&'static str),
 }
 
+/// The released enums have no variant for this, so the text is its name.
+pub(super) const UNASKED: &str = "a commit request";
+
 impl Verdict {
+    /// For work of which the cluster has not heard yet.
+    pub const UNASKED: Self = Self::Wait(UNASKED);
+
     /// For committed work that a restore of the database has made prepared again.
     pub const RESTORED: Self = Self::LeaveToOperator(
         "the server was restored to an earlier point, or a failover has lost commits. If all databases were restored, roll back the transaction; otherwise commit it",

@@ -229,7 +229,7 @@ async fn judge(
     match ending {
         Err(_) => Verdict::Wait("the cluster to answer"),
         Ok(Ending::Open) if orphan.from_request => Verdict::Wait(CLUSTER),
-        Ok(Ending::Open) => Verdict::Wait("a commit request"),
+        Ok(Ending::Open) => Verdict::UNASKED,
         Ok(_) if orphan.age > round.name_age => Verdict::LeaveToOperator(
             "it is older than this participant's name in the cluster, and may belong to another cluster",
         ),

@@ -232,7 +232,7 @@ async fn judge(
     if !patient {
         return match adapter.branches.kept(txn) {
             Ok(Some(branch)) if !branch.inherited => committed_before(session, orphan, &branch),
-            _ => Verdict::Wait("a commit request"),
+            _ => Verdict::UNASKED,
         };
     }
     let Ok(ending) = adapter.frame.cluster.decide(txn).await else {

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use triumvir_protocol::sagas::Then;
 use triumvir_protocol::{Claim, Digest, Submission, TxnId};
 use triumvir_transport::Origin;
-use triumvir_wire::ApiError;
+use triumvir_wire::{ApiError, Charge};
 
 use super::input::Answered;
 use super::trace_parent::TraceParent;
@@ -27,6 +27,8 @@ pub(crate) struct Commit {
     pub(crate) applied: bool,
     /// The caller's span, if it is sampled.
     pub(crate) trace: Option<TraceParent>,
+    /// The request counts against the memory budget while it waits here, even if its caller has gone.
+    pub(crate) _charge: Arc<Charge>,
     pub(crate) origin: Origin,
     pub(crate) reply: oneshot::Sender<Answered>,
 }

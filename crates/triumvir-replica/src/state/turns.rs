@@ -59,14 +59,15 @@ impl Turns {
         self.change(|queue| queue.retain(|turn| turn.id != id));
     }
 
-    /// After the change, drops the turns that have lapsed or that nobody waits for, and grants those that are next.
+    /// Drops the turns that have lapsed or that nobody waits for, makes the change, and grants those that are next.
     fn change<T>(&self, change: impl FnOnce(&mut Vec<Turn>) -> T) -> T {
         let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (result, now) = (change(&mut queue), Instant::now());
+        let now = Instant::now();
         queue.retain(|turn| match *turn.granted.borrow() {
             Some(since) => now < since + TURN_MAX,
             None => !turn.granted.is_closed(),
         });
+        let result = change(&mut queue);
         let mut taken = BTreeSet::new();
         for turn in queue.iter() {
             if turn.granted.borrow().is_none()
@@ -97,5 +98,7 @@ mod tests {
             tokio::join!(biased; take(4, "a", 1), take(5, "ab", 1), async { turns.end(1) });
         assert_eq!(granted, (true, false, ()));
         assert!(take(6, "ab", 7).await, "the turn of a dead caller lapses");
+        tokio::time::sleep(TURN_MAX).await;
+        assert!(take(6, "a", 0).await && !take(7, "a", 0).await);
     }
 }

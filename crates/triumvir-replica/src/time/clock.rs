@@ -91,8 +91,13 @@ impl ClusterClock {
 
     /// The time of the sagas. Only in a test server does it differ from the cluster's.
     pub(crate) fn saga_millis(&self) -> u64 {
-        let skipped = self.skipped.as_ref();
-        self.millis() + skipped.map_or(0, |millis| millis.load(Ordering::Relaxed))
+        self.millis() + self.skipped()
+    }
+
+    pub(crate) fn skipped(&self) -> u64 {
+        self.skipped
+            .as_ref()
+            .map_or(0, |millis| millis.load(Ordering::Relaxed))
     }
 
     /// A new transaction id. It is above the horizon, even if the clocks were set back.

@@ -8,7 +8,7 @@ use tonic::Response;
 use tracing::Instrument as _;
 use triumvir_protocol::Claim;
 use triumvir_transport::Origin;
-use triumvir_wire::{ApiError, Code, v1};
+use triumvir_wire::{ApiError, Charge, Code, v1};
 
 use super::checked::Checked;
 use super::forward::{Call, Leader};
@@ -45,13 +45,13 @@ impl Service {
         if shared.shutdown.is_draining() && !leads && !call.is_forwarded() {
             return Err(ApiError::from(Code::Draining));
         }
-        let _waiting = shared.memory.charge(request.encoded_len());
+        let charge = Arc::new(shared.memory.charge(request.encoded_len()));
         // The leader decides about this later: it must not refuse a transaction that is under way.
         if !leads && !shared.memory.has_room(0) {
             return Err(ApiError::from(Code::MemoryBudget));
         }
         let (request, checked, origin) = (&request, &checked, &call.origin);
-        let commit = || self.commit_here(checked, outside, result, origin);
+        let commit = || self.commit_here(checked, outside, result, origin, &charge);
         let local = || self.if_permitted((checked.txn, origin), commit());
         let remote = |leader: Leader| async move {
             let request = request.clone();
@@ -86,6 +86,7 @@ impl Service {
         outside: &BTreeSet<Arc<str>>,
         result: Option<&StepResult>,
         origin: &Origin,
+        charge: &Arc<Charge>,
     ) -> Option<Result<v1::CommitResponse, ApiError>> {
         let (txn, directory) = (checked.txn, self.shared.view().directory);
         let (mut submission, order) = match checked.resolve(&directory) {
@@ -103,6 +104,7 @@ impl Service {
                 own_id: checked.own_id,
                 applied: checked.applied,
                 trace: checked.trace,
+                _charge: charge.clone(),
                 origin: origin.clone(),
                 reply,
             }))

@@ -255,8 +255,15 @@ fn answer(cx: &Context<'_>, call: WorkerCall, name: Option<&SagaName>) -> bool {
     let notice = why_not(cx, kind, plan)
         .map(|why| format!("new sagas do not get this worker's plan: {why}"));
     let level = cx.decisions.feature_level();
+    let mut attempt = name.and_then(|name| attempt(sagas, name, level, cx.clock.saga_millis()));
+    if let Some(local) = attempt.as_mut().and_then(|one| one.local.as_mut()) {
+        // Markers expire in real time, because other test servers may use the same table.
+        local.expired_before_millis = local
+            .expired_before_millis
+            .saturating_sub(cx.clock.skipped());
+    }
     let response = v1::ClaimResponse {
-        attempt: name.and_then(|name| attempt(sagas, name, level, cx.clock.saga_millis())),
+        attempt,
         notice: notice.unwrap_or_default(),
     };
     call.reply.send(Ok(response)).is_ok()
