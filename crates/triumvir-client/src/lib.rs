@@ -60,6 +60,7 @@ mod status;
 mod stub;
 mod transact;
 mod transaction;
+mod turns;
 mod value;
 mod watch;
 

@@ -1,6 +1,7 @@
 //! Starts, reads and signals sagas. docs/use/sagas.md explains them.
 
 mod flow;
+mod local;
 mod operators;
 mod plan;
 mod schedules;
@@ -67,7 +68,9 @@ impl<'a> Sagas<'a> {
     ///
     /// [`Code::SagaConflict`] if it has another input. [`Code::TooManySagas`] at a limit.
     pub async fn start(self, name: &str, input: impl Display) -> Result<SagaDescription, Failure> {
-        self.start_with(name, input.to_string(), None).await
+        Ok(self
+            .start_with_reason(name, input.to_string(), None)
+            .await?)
     }
 
     /// Like [`Sagas::start`], but the saga exists only if `txn` commits. Call this before its commit.
@@ -81,21 +84,28 @@ impl<'a> Sagas<'a> {
         name: &str,
         input: impl Display,
     ) -> Result<SagaDescription, Failure> {
-        self.start_with(name, input.to_string(), Some(txn)).await
+        Ok(self
+            .start_with_reason(name, input.to_string(), Some(txn))
+            .await?)
     }
 
-    async fn start_with(
+    /// Like [`Sagas::start`], or with `txn` like [`Sagas::start_in`].
+    ///
+    /// # Errors
+    ///
+    /// The error also has a [`Reason`](crate::Reason), such as `other-input`.
+    pub async fn start_with_reason(
         self,
         name: &str,
         input: String,
         txn: Option<TxnId>,
-    ) -> Result<SagaDescription, Failure> {
+    ) -> Result<SagaDescription, ApiError> {
         let request = v1::StartSagaRequest {
             name: name.into(),
             input,
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
         };
-        self.change(request, |mut stub, request| async move {
+        self.change_with_reason(request, |mut stub, request| async move {
             stub.start(request).await
         })
         .await

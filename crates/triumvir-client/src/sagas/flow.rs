@@ -8,6 +8,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::v1::saga_then::Wake;
+use triumvir_wire::versions::{FIELDS_LEVEL, FLOW_LEVEL, PLAN_LEVEL};
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use super::{StepAttempt, StepError, Stub, millis};
@@ -18,7 +19,10 @@ const TOO_OLD: &str =
 /// What the clones of an attempt share.
 #[derive(Debug)]
 pub(super) struct Flow {
-    then: v1::SagaThen,
+    pub(super) then: v1::SagaThen,
+    /// The result in the marker of a local step. It replaces that of the function.
+    pub(super) marked: Option<String>,
+    pub(super) traceback: String,
     later: Option<v1::SagaLater>,
     /// When the cluster takes the attempt back.
     deadline: Instant,
@@ -26,8 +30,10 @@ pub(super) struct Flow {
     beaten: Option<Instant>,
     /// How many it has sent.
     beats: u64,
-    /// The progress of the last heartbeat, if that was dropped.
-    dropped: Option<Value>,
+    /// The latest progress, until the cluster has answered a heartbeat with it.
+    unstored: Option<String>,
+    /// A heartbeat has told the function that its attempt was taken back.
+    is_lost: bool,
     /// A heartbeat has told the function that its saga is to be undone.
     is_cancelled: bool,
 }
@@ -36,18 +42,21 @@ impl Flow {
     pub(super) fn new(timeout: Duration) -> Mutex<Self> {
         Mutex::new(Self {
             then: v1::SagaThen::default(),
+            marked: None,
+            traceback: String::new(),
             later: None,
             deadline: Instant::now() + timeout,
             beaten: None,
             beats: 0,
-            dropped: None,
+            unstored: None,
+            is_lost: false,
             is_cancelled: false,
         })
     }
 }
 
 impl StepAttempt {
-    fn flow(&self) -> MutexGuard<'_, Flow> {
+    pub(super) fn flow(&self) -> MutexGuard<'_, Flow> {
         self.flow.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -85,7 +94,7 @@ impl StepAttempt {
     /// Return this error, or [abort](StepAttempt::abort) with it, to get another attempt after `time`. That is no failure.
     #[must_use]
     pub fn later(&self, time: Duration, progress: Option<Value>) -> StepError {
-        if self.now.is_none() {
+        if self.level < FLOW_LEVEL {
             return TOO_OLD.into();
         }
         self.flow().later = Some(v1::SagaLater {
@@ -96,66 +105,95 @@ impl StepAttempt {
     }
 
     /// Gives a call its whole time again, and stores its `progress` for the next attempt. Heartbeats that come soon after
-    /// another are dropped, and so is one that does not reach the cluster.
+    /// another are dropped, and so is one that does not reach the cluster. The next one sends their progress.
     ///
     /// # Errors
     ///
     /// The attempt was taken back, or its saga is to be undone. Return this error.
     pub async fn heartbeat(&self, progress: Option<Value>) -> Result<(), StepError> {
-        self.now.ok_or(TOO_OLD)?;
-        let (sent, pause) = (Instant::now(), Duration::from_secs(1).min(self.timeout / 4));
-        if self.flow().beaten.is_some_and(|last| sent < last + pause) {
-            progress
-                .into_iter()
-                .for_each(|value| self.flow().dropped = Some(value));
-            return Ok(());
+        if self.level < FLOW_LEVEL {
+            return Err(TOO_OLD.into());
         }
-        self.flow().beaten = Some(sent);
-        let dropped = self.flow().dropped.take();
-        self.send_heartbeat(progress.or(dropped)).await
+        let (now, pause) = (Instant::now(), Duration::from_secs(1).min(self.timeout / 4));
+        let request = {
+            let mut flow = self.flow();
+            flow.unstored = progress
+                .map(|value| value.to_string())
+                .or(flow.unstored.take());
+            let is_due = !flow.is_lost && flow.beaten.is_none_or(|last| now >= last + pause);
+            is_due.then(|| self.next_heartbeat(&mut flow))
+        };
+        if let Some(request) = request {
+            self.send_heartbeat(request).await?;
+        }
+        if self.flow().is_lost {
+            return Err("the attempt was taken back".into());
+        }
+        if self.flow().is_cancelled {
+            return Err(self.later(Duration::ZERO, None));
+        }
+        Ok(())
     }
 
     /// The next attempt is to get the last progress.
     pub(super) async fn flush_progress(&self) {
-        let dropped = self.flow().dropped.take();
-        if dropped.is_some() {
-            let later = self.flow().later.clone();
-            let _ = self.send_heartbeat(dropped).await;
-            self.flow().later = later;
+        let request = {
+            let mut flow = self.flow();
+            (flow.unstored.is_some() && !flow.is_lost).then(|| self.next_heartbeat(&mut flow))
+        };
+        if let Some(request) = request {
+            let _ = self.send_heartbeat(request).await;
         }
     }
 
-    async fn send_heartbeat(&self, progress: Option<Value>) -> Result<(), StepError> {
-        let sent = Instant::now();
-        let number = {
-            let mut flow = self.flow();
-            flow.beats += 1;
-            flow.beats
-        };
-        let request = v1::HeartbeatRequest {
-            number,
+    /// The number and the progress are taken under one lock, so a higher number never has an older progress.
+    fn next_heartbeat(&self, flow: &mut Flow) -> v1::HeartbeatRequest {
+        flow.beaten = Some(Instant::now());
+        flow.beats += 1;
+        v1::HeartbeatRequest {
+            number: if self.level < FIELDS_LEVEL {
+                0
+            } else {
+                flow.beats
+            },
             kind: self.saga.split('/').next().unwrap_or_default().into(),
             txn: ids::txn_bytes(self.txn()),
-            progress: progress.map(|value| value.to_string()),
-        };
+            progress: flow.unstored.clone(),
+        }
+    }
+
+    async fn send_heartbeat(&self, request: v1::HeartbeatRequest) -> Result<(), Failure> {
+        let (sent, progress, number) = (Instant::now(), request.progress.clone(), request.number);
         let send = |mut stub: Stub, request| async move { stub.heartbeat(request).await };
-        match self
-            .client
-            .sagas()
+        let sagas = self.client.sagas();
+        let answer = match sagas
             .call(request, Duration::ZERO, Code::NoAnswer, send)
             .await
         {
-            Ok(answer) if answer.lost => Err("the attempt was taken back".into()),
-            Ok(answer) if answer.cancelled.is_some() => {
-                self.flow().is_cancelled = true;
-                Err(self.later(Duration::ZERO, None))
-            }
-            Ok(answer) => {
-                self.flow().deadline = sent + Duration::from_millis(answer.timeout_millis);
-                Ok(())
-            }
-            Err(error) if error.last.is_retryable() => Ok(()),
-            Err(error) => Err(error.last.into()),
+            Err(error) if error.last.is_retryable() => return Ok(()),
+            answer => answer,
+        };
+        let mut flow = self.flow();
+        // A heartbeat with a higher number may have stored another progress meanwhile.
+        if flow.unstored == progress && (number == 0 || number == flow.beats) {
+            flow.unstored = None;
+        }
+        let answer = answer.map_err(|error| error.last)?;
+        flow.is_lost |= answer.lost;
+        flow.is_cancelled |= answer.cancelled.is_some();
+        if !answer.lost && answer.cancelled.is_none() {
+            flow.deadline = flow
+                .deadline
+                .max(sent + Duration::from_millis(answer.timeout_millis));
+        }
+        Ok(())
+    }
+
+    /// If this attempt fails, operators see `text` beside its error.
+    pub fn set_traceback(&self, text: impl Display) {
+        if self.level >= PLAN_LEVEL {
+            let kept = triumvir_wire::sagas::traceback(&text.to_string());
+            self.flow().traceback = kept.as_deref().unwrap_or_default().to_owned();
         }
     }
 
@@ -177,10 +215,11 @@ impl StepAttempt {
     }
 
     /// What its commit says about the rest of the saga.
-    pub(super) fn chosen(&self) -> Result<Option<v1::SagaThen>, Failure> {
+    #[doc(hidden)]
+    pub fn chosen(&self) -> Result<Option<v1::SagaThen>, Failure> {
         let then = Some(self.flow().then.clone()).filter(|then| *then != v1::SagaThen::default());
         match then {
-            Some(_) if self.now.is_none() => Err(Failure::new(Code::Malformed, TOO_OLD)),
+            Some(_) if self.level < FLOW_LEVEL => Err(Failure::new(Code::Malformed, TOO_OLD)),
             Some(_) if self.undo => Err(Failure::new(
                 Code::Malformed,
                 "a compensation cannot choose what follows",

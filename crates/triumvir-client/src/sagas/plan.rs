@@ -105,6 +105,12 @@ impl SagaStep {
         Self::new(name, Kind::Call)
     }
 
+    /// An ordinary commit in one database. The crate `triumvir` writes its marker.
+    #[doc(hidden)]
+    pub fn local(name: &str) -> Self {
+        Self::new(name, Kind::Local)
+    }
+
     /// A wait for the signal with this name.
     pub fn wait(name: &str) -> Self {
         Self::new(name, Kind::Wait)

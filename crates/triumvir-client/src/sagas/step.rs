@@ -9,7 +9,9 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::saga_release::Why;
-use triumvir_wire::{Applied, Code, Failure, ids, v1};
+use triumvir_wire::v1::saga_step::Kind;
+use triumvir_wire::versions::{FIELDS_LEVEL, FLOW_LEVEL};
+use triumvir_wire::{Applied, Code, Failure, Reason, ids, released, v1};
 
 use super::flow::Flow;
 use super::{SagaPlan, Sagas, Stub, millis};
@@ -51,6 +53,20 @@ pub struct StepAttempt {
     pub parent: Option<String>,
     /// Zero if the cluster has granted none.
     pub(super) lease: Duration,
+    /// The cluster's feature level, which says what this worker may send.
+    pub(super) level: u32,
+    pub(super) local: Option<v1::LocalAttempt>,
+    /// Whether the step has its effect before the commit request, as a call or a local step does.
+    acts_alone: bool,
+}
+
+/// What the answer to a step's commit request says beside the outcome.
+#[derive(Default)]
+pub(super) struct Sequel {
+    /// The attempt at the saga's next step.
+    pub(super) next: Option<v1::SagaAttempt>,
+    /// Why the request was refused.
+    reason: Option<Reason>,
 }
 
 /// Why a step does not commit. `?` makes every error a [`StepError::Failed`].
@@ -84,7 +100,7 @@ impl Sagas<'_> {
     ) -> Result<Option<StepAttempt>, Failure> {
         let claimed = self.send_claim(plan.claim(Duration::ZERO), wait).await?;
         match claimed.attempt {
-            Some(wire) => self.read_attempt(wire).await.map(Some),
+            Some(wire) => self.read_attempt(plan, wire).await.map(Some),
             None => Ok(None),
         }
     }
@@ -101,8 +117,15 @@ impl Sagas<'_> {
         claimed.map_err(CallError::into_read_failure)
     }
 
-    pub(super) async fn read_attempt(self, wire: v1::SagaAttempt) -> Result<StepAttempt, Failure> {
+    pub(super) async fn read_attempt(
+        self,
+        plan: &SagaPlan,
+        wire: v1::SagaAttempt,
+    ) -> Result<StepAttempt, Failure> {
         let txn = ids::txn("txn", &wire.txn).map_err(|error| unreadable(&error))?;
+        let level = released::feature_level(&wire);
+        let is_call = |step: &v1::SagaStep| step.name == wire.step && step.kind() == Kind::Call;
+        let acts_alone = wire.local.is_some() || plan.wire.steps.iter().any(is_call);
         let json = |text: &str| {
             serde_json::from_str(text)
                 .map_err(|error| Failure::new(Code::Internal, format!("{}: {error}", wire.saga)))
@@ -120,7 +143,7 @@ impl Sagas<'_> {
             ),
             flow: Flow::new(Duration::from_millis(wire.timeout_millis)).into(),
             visit: wire.visit.max(1),
-            now: (wire.visit > 0)
+            now: (level >= FLOW_LEVEL)
                 .then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wire.now_millis)),
             progress: wire.progress.as_deref().map(json).transpose()?,
             parent: wire.parent,
@@ -134,6 +157,9 @@ impl Sagas<'_> {
             step_key: wire.undo.then_some(wire.step_key),
             given_up: wire.given_up,
             lease: Duration::from_millis(wire.lease_millis),
+            level,
+            local: wire.local,
+            acts_alone,
         })
     }
 }
@@ -167,17 +193,19 @@ impl StepAttempt {
     ///
     /// See [`CommitError`]. Never redo the work: the cluster hands out the next attempt if one is needed.
     pub async fn commit(&self, result: impl Display) -> Result<Committed, CommitError> {
-        self.advance(result.to_string(), None, &mut None).await
+        self.advance(result.to_string(), None, &mut Sequel::default())
+            .await
     }
 
-    /// With a `claim`, `next` can become the attempt at the saga's next step.
+    /// With a `claim`, `sequel` can get the attempt at the saga's next step.
     pub(super) async fn advance(
         &self,
         result: String,
         claim: Option<v1::ClaimRequest>,
-        next: &mut Option<v1::SagaAttempt>,
+        sequel: &mut Sequel,
     ) -> Result<Committed, CommitError> {
-        let committed = self.send_commit(result, claim, next).await;
+        let result = self.flow().marked.clone().unwrap_or(result);
+        let committed = self.send_commit(result, claim, sequel).await;
         let why = match &committed {
             Err(CommitError::Aborted { cause, .. }) if cause.applied() == Applied::Unknown => {
                 StepError::Stuck(cause.to_string())
@@ -185,9 +213,13 @@ impl StepAttempt {
             Err(CommitError::Aborted { cause, .. }) => cause.into(),
             Err(CommitError::Refused(failure))
                 if failure.code == Code::RequestTooLarge
-                    || failure.detail.starts_with("`result`") =>
+                    || sequel.reason == Some(Reason::BAD_RESULT) =>
             {
-                let _ = self.fail_for_good(&failure.detail).await;
+                let why = match failure.detail.as_str() {
+                    "" => failure.code.title(),
+                    detail => detail,
+                };
+                let _ = self.fail_for_result(why).await;
                 return committed;
             }
             Err(CommitError::Refused(failure)) => {
@@ -211,7 +243,7 @@ impl StepAttempt {
         &self,
         result: String,
         claim: Option<v1::ClaimRequest>,
-        next: &mut Option<v1::SagaAttempt>,
+        sequel: &mut Sequel,
     ) -> Result<Committed, CommitError> {
         if let Some(down) = self.blocked() {
             return Err(down.into());
@@ -243,7 +275,7 @@ impl StepAttempt {
                 .call(request, Duration::ZERO, Code::OutcomeUnknown, send)
                 .await;
             answer.map(|advanced| {
-                *next = advanced.next;
+                sequel.next = advanced.next;
                 advanced.commit.unwrap_or_default()
             })
         } else {
@@ -252,6 +284,7 @@ impl StepAttempt {
                 .call(request, Duration::ZERO, Code::OutcomeUnknown, send)
                 .await
         };
+        sequel.reason = answer.as_ref().err().map(|error| error.reason.clone());
         let response = answer.map_err(|error| match error.maybe_applied {
             true => CommitError::unknown(txn, error.last),
             false => CommitError::Refused(error.last),
@@ -288,6 +321,16 @@ impl StepAttempt {
         }
     }
 
+    /// Like [`StepAttempt::fail_for_good`], after the function has returned a result that cannot be stored.
+    #[doc(hidden)]
+    pub async fn fail_for_result(&self, why: &str) -> Result<OutcomeReport, Failure> {
+        match self.acts_alone {
+            true if self.level >= FIELDS_LEVEL => self.release(Why::TookEffect(why.into())).await,
+            true => self.fail_for_good(released::took_effect(why)).await,
+            false => self.fail_for_good(why).await,
+        }
+    }
+
     async fn release(&self, why: Why) -> Result<OutcomeReport, Failure> {
         self.flush_progress().await;
         let request = v1::AbortStepRequest {
@@ -296,7 +339,7 @@ impl StepAttempt {
                 participants: self.participants(),
             }),
             release: Some(v1::SagaRelease { why: Some(why) }),
-            traceback: String::new(),
+            traceback: self.flow().traceback.clone(),
         };
         let send = |mut stub: Stub, request| async move { stub.abort(request).await };
         let answer = self

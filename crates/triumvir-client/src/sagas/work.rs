@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use triumvir_protocol::TxnId;
 use triumvir_wire::{Code, Failure, ids, v1};
 
+use super::step::Sequel;
 use super::{SagaPlan, Sagas, StepAttempt, StepError, Stub};
 use crate::Client;
 
@@ -44,14 +45,19 @@ impl Sagas<'_> {
             (claim, notice) = (plan.claim(plan.lease), claimed.notice);
             let mut next = claimed.attempt;
             while let Some(wire) = next {
-                next = match self.read_attempt(wire).await {
+                next = match self.read_attempt(plan, wire).await {
                     Ok(step) => {
                         let begun = catch_unwind(AssertUnwindSafe(|| work(step.clone())));
-                        self.perform(plan, &step, unless_panicked(begun)).await
+                        self.perform(plan, &claim, &step, unless_panicked(begun))
+                            .await
                     }
                     Err(failure) if self.waits_for_token(&failure).await => None,
                     Err(failure) => return failure,
                 };
+                // Otherwise a lost answer may have had an attempt, which only the same claim finds.
+                if next.is_some() {
+                    claim = plan.claim(plan.lease);
+                }
             }
         }
     }
@@ -70,6 +76,7 @@ impl Sagas<'_> {
     async fn perform(
         self,
         plan: &SagaPlan,
+        claim: &v1::ClaimRequest,
         step: &StepAttempt,
         work: impl Future<Output = Result<Value, StepError>>,
     ) -> Option<v1::SagaAttempt> {
@@ -98,11 +105,11 @@ impl Sagas<'_> {
             );
             Err(StepError::Failed("the step did not end in time".to_owned()))
         });
-        let mut next = None;
+        let mut sequel = Sequel::default();
         let failed = match done {
             Ok(result) => {
-                let claim = has_lease.then(|| plan.claim(plan.lease));
-                let committed = step.advance(result.to_string(), claim, &mut next).await;
+                let claim = has_lease.then(|| claim.clone());
+                let committed = step.advance(result.to_string(), claim, &mut sequel).await;
                 committed.err().map(|error| error.to_string())
             }
             Err(why) => step.abort(why).await.err().map(|error| error.to_string()),
@@ -115,7 +122,7 @@ impl Sagas<'_> {
                 "the attempt has not ended as asked"
             );
         }
-        next
+        sequel.next
     }
 }
 
