@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 use triumvir_testkit::Postgres;
-use triumvir_tests::packages::{pass, tests_of, with_mysql, with_postgres};
+use triumvir_tests::packages::{pass, tests_of, with_mysql, with_mysql_options, with_postgres};
 use triumvir_tests::{Setup, System, path};
 
 fn cargo(subcommand: &str, arguments: &[&str]) -> anyhow::Result<Command> {
@@ -39,7 +39,18 @@ pub(super) async fn program(name: &str) -> anyhow::Result<PathBuf> {
 /// Proves: docs/use/contract.md holds with each driver, and so does the rest of docs/use/rust.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_crate_with_postgres() -> anyhow::Result<()> {
-    with_postgres(cargo("test", &["--", "--skip=mysql", "--test-threads=4"])?).await
+    let mut tests = cargo("test", &["--", "--skip=mysql", "--test-threads=4"])?;
+    // `#[sqlx::test]` keeps the list of its databases there.
+    tests.env("DATABASE_URL", "postgres:///orders");
+    with_postgres(tests).await
+}
+
+/// Proves: a local step is not reported while the synchronous standby server may lack it.
+#[tokio::test(flavor = "multi_thread")]
+async fn local_steps_with_a_standby_server() -> anyhow::Result<()> {
+    let only = |name| cargo("test", &["--test=servers", "--", "--ignored", name]);
+    with_postgres(only("standby::postgres")?).await?;
+    with_mysql_options(only("standby::mysql")?, &["--log-bin=binlog"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

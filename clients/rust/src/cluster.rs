@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
-use triumvir_client::{Client, Code, Failure, TxnId, draw_txn};
-use triumvir_wire::ids;
+use triumvir_client::{ApiError, Client, Code, TxnId, draw_txn};
+use triumvir_wire::{ids, v1};
 
 use crate::driver::Server;
 use crate::{Error, lock};
@@ -27,6 +28,8 @@ pub(crate) struct Cluster {
     /// The cluster's time in milliseconds, and when it was read. The clock of this machine may be wrong.
     clock: Mutex<Option<(u64, Instant)>>,
     identities: Mutex<HashMap<String, (Arc<Identity>, Instant)>>,
+    /// The SQL of local steps.
+    pub(crate) markers: OnceCell<v1::MarkersResponse>,
 }
 
 /// How to recognise a participant's database.
@@ -44,6 +47,7 @@ impl Cluster {
             patience,
             clock: Mutex::default(),
             identities: Mutex::default(),
+            markers: OnceCell::new(),
         }
     }
 
@@ -66,7 +70,7 @@ impl Cluster {
     pub(crate) async fn begin(
         &self,
         participants: Vec<String>,
-    ) -> Result<(TxnId, Vec<triumvir_wire::v1::BranchStatements>), Error> {
+    ) -> Result<(TxnId, Vec<v1::BranchStatements>), Error> {
         let client = self.client.with_timeout(self.patience.min(BEGIN_MAX));
         let begun = client.begin(participants).await.map_err(|mut failure| {
             if matches!(failure.code, Code::Transport | Code::Unreachable) {
@@ -75,10 +79,14 @@ impl Cluster {
             }
             Error::of_call(failure)
         })?;
-        let txn =
-            ids::txn("txn", &begun.txn).map_err(|error| Error::of_call(Failure::from(error)))?;
+        let txn = ids::txn("txn", &begun.txn).map_err(Error::of_call)?;
         *lock(&self.clock) = Some((txn.millis(), Instant::now()));
         Ok((txn, begun.participants))
+    }
+
+    /// The databases that any transaction of this client has entered.
+    pub(crate) fn databases(&self) -> Vec<String> {
+        lock(&self.identities).keys().cloned().collect()
     }
 
     pub(crate) async fn identity(&self, name: &str) -> Result<Arc<Identity>, Error> {
@@ -117,7 +125,7 @@ impl Cluster {
             Some((known, _)) => known.clone(),
             None => {
                 let detail = format!("the adapter of {name} has not identified its database yet");
-                return Err(Error::Unavailable(Failure::new(
+                return Err(Error::Unavailable(ApiError::new(
                     Code::ParticipantAway,
                     detail,
                 )));

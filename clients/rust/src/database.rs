@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::branch::Checked;
 use crate::driver::Driver;
+use crate::markers::Markers;
 
 /// A pool of connections, and the name under which the cluster knows its database. Make it once: clones are cheap, and
 /// share what is known about the server.
@@ -13,6 +14,7 @@ pub struct Database<D> {
     pub(crate) pool: Arc<D>,
     pub(crate) isolation: Option<Isolation>,
     pub(crate) checked: Arc<Mutex<Option<Arc<Checked>>>>,
+    pub(crate) markers: Arc<Markers>,
 }
 
 /// The isolation level of the work in one database.
@@ -29,10 +31,13 @@ pub enum Isolation {
 
 impl<D: Driver> Database<D> {
     /// Registers `pool` for the participant `name`. The first transaction checks that both mean the same database.
+    /// A database that has only local steps needs no participant.
     pub fn new(name: &str, pool: D) -> Self {
+        let pool = Arc::new(pool);
         Self {
             name: name.into(),
-            pool: Arc::new(pool),
+            markers: Markers::new(name, pool.clone()).into(),
+            pool,
             isolation: None,
             checked: Arc::default(),
         }
@@ -55,6 +60,7 @@ impl<D> Clone for Database<D> {
             pool: self.pool.clone(),
             isolation: self.isolation,
             checked: self.checked.clone(),
+            markers: self.markers.clone(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::{Debug, Display};
 
-use triumvir_client::{CommitError, Failure, TxnId};
+use triumvir_client::{ApiError, Applied, Code, CommitError, Reason, TxnId};
 
 /// The error of a transaction. Only after [`Unknown`](Self::Unknown) and [`Leaked`](Self::Leaked) may any of its work be
 /// committed.
@@ -18,15 +18,15 @@ pub enum Error {
     /// A transaction with the same [`once`](crate::Tx::once) has committed before.
     #[error("this message was handled before")]
     AlreadyDone,
-    /// The cluster or a participant refuses. [`Error::word`] has a participant's reason.
+    /// The cluster or a participant refuses. [`Error::word`] has a participant's word, and [`Error::reason`] the cluster's.
     #[error(transparent)]
-    Refused(Box<CommitError>),
+    Refused(Box<Refusal>),
     /// The abort is transient, but the patience has ended.
     #[error("nothing is committed, and a retry can help: {0}")]
     Conflict(String),
     /// No replica answers, or a participant is down.
     #[error(transparent)]
-    Unavailable(Failure),
+    Unavailable(ApiError),
     /// The work may be committed. Do not repeat it before `triumvir.client().decide(txn)` has told you.
     #[error("{cause}")]
     #[non_exhaustive]
@@ -45,6 +45,17 @@ pub enum Error {
     /// A setting cannot be used.
     #[error("{0}")]
     Settings(String),
+}
+
+/// What the cluster or a participant has refused.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct Refusal {
+    /// The error of the plain client.
+    pub error: CommitError,
+    /// See [`Error::reason`].
+    pub reason: Reason,
 }
 
 impl Error {
@@ -66,8 +77,18 @@ impl Error {
         let Self::Refused(refusal) = self else {
             return None;
         };
-        match &**refusal {
+        match &refusal.error {
             CommitError::Aborted { cause, .. } => Some(cause.word()),
+            _ => None,
+        }
+    }
+
+    /// The stable word for why the cluster has refused or is unavailable, such as `queue-full`. Later versions add words.
+    #[must_use]
+    pub fn reason(&self) -> Option<&Reason> {
+        match self {
+            Self::Refused(refusal) => Some(&refusal.reason),
+            Self::Unavailable(error) => Some(&error.reason),
             _ => None,
         }
     }
@@ -85,21 +106,25 @@ impl Error {
                     cause: error.into(),
                 }
             }
-            CommitError::Refused(failure) if failure.is_retryable() => Self::Unavailable(failure),
+            CommitError::Refused(failure) => Self::of_call(failure),
             CommitError::Aborted { cause, .. } if cause.is_retryable() => {
                 Self::Conflict(cause.to_string())
             }
-            refusal => Self::Refused(refusal.into()),
+            error @ CommitError::Aborted { .. } => {
+                let reason = Code::Aborted.into();
+                Self::Refused(Refusal { error, reason }.into())
+            }
         }
     }
 
-    /// For a call before the commit request.
-    pub(crate) fn of_call(failure: Failure) -> Self {
-        Self::of_commit(
-            failure
-                .with_applied(triumvir_client::Applied::NotApplied)
-                .into(),
-        )
+    /// For a call that has committed nothing.
+    pub(crate) fn of_call(error: impl Into<ApiError>) -> Self {
+        let error = error.into().with_applied(Applied::NotApplied);
+        if error.is_retryable() {
+            return Self::Unavailable(error);
+        }
+        let (reason, error) = (error.reason, error.failure.into());
+        Self::Refused(Refusal { error, reason }.into())
     }
 
     pub(crate) fn mistake(participant: &str, what: impl Display) -> Self {

@@ -12,6 +12,7 @@ mod cluster;
 mod database;
 pub mod driver;
 mod error;
+mod markers;
 #[cfg(any(feature = "sqlx-postgres", feature = "sqlx-mysql"))]
 pub mod outbox;
 mod saga;
@@ -21,15 +22,15 @@ pub mod testing;
 mod transaction;
 
 pub use database::{Database, Isolation};
-pub use error::Error;
+pub use error::{Error, Refusal};
 pub use saga::{Saga, Step};
 pub use settings::Builder;
 pub use transaction::{Connection, Triumvir, Tx};
 /// The plain client, with every call of the cluster.
 pub use triumvir_client as client;
 pub use triumvir_client::{
-    Credentials, OutboxRow, Part, Results, SagaPlan, SagaSignal, SagaState, SagaStep, TxnId,
-    publish, publish_bytes, request,
+    ApiError, Credentials, OutboxRow, Part, Reason, Results, SagaPlan, SagaSignal, SagaState,
+    SagaStep, TxnId, publish, publish_bytes, request,
 };
 
 /// No code panics while it holds one of this crate's locks.

@@ -11,6 +11,9 @@ pub(super) trait Dialect: Send + Sync {
     /// The statements, and the part for the commit request.
     fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part);
 
+    /// Sends the `last` statements of a local step, and commits without the cluster. Nothing can come in between.
+    fn commit(&self, terms: &Terms, last: &str) -> String;
+
     fn rollback(&self, terms: &Terms) -> String;
 
     /// Statements, each with the SQLSTATE that it raises if the work has ended the transaction. After another error, the
@@ -30,6 +33,6 @@ pub(super) trait Dialect: Send + Sync {
     }
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

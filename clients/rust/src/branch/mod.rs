@@ -1,10 +1,12 @@
 //! A transaction's work on one connection.
 
 mod dialect;
+mod local;
 mod mysql;
 mod once;
 mod open;
 mod postgres;
+mod semi_sync;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -12,6 +14,9 @@ use std::time::Duration;
 
 use triumvir_client::{Part, TxnId};
 
+use self::dialect::Dialect;
+pub(crate) use self::dialect::hex;
+pub(crate) use self::local::LocalPool;
 pub(crate) use self::once::Message;
 pub(crate) use self::open::Checked;
 use crate::driver::{Cause, Classify, Session};
@@ -20,6 +25,9 @@ use crate::{Error, Isolation};
 /// After this time, the connection is closed instead. A statement of the work may still be running.
 const ROLLBACK_MAX: Duration = Duration::from_secs(1);
 const CHECK_MAX: Duration = Duration::from_secs(2);
+/// A server keeps a session that waits for its standby, even if the client has gone. So a PREPARE or COMMIT that is given up
+/// keeps its place in the pool for this long, and sessions do not pile up.
+pub(crate) const LINGER: Duration = Duration::from_secs(600);
 const SWALLOWED: &str =
     "a statement has failed, and the work went on. To go on after an error, use `tx.savepoint`";
 
@@ -28,6 +36,8 @@ pub(crate) struct Terms {
     pub(crate) name: Arc<str>,
     pub(crate) txn: TxnId,
     pub(crate) isolation: Option<Isolation>,
+    /// PostgreSQL ends a transaction that is idle for so long. So a worker that is paused loses its locks.
+    pub(crate) idle_max: Option<Duration>,
 }
 
 /// It rolls back when it is dropped.
@@ -36,8 +46,8 @@ pub(crate) struct Branch {
     /// `None` once the branch has ended.
     pub(crate) session: Option<Box<dyn Session>>,
     pool: Arc<dyn Any + Send + Sync>,
-    checked: Arc<Checked>,
-    classify: Classify,
+    dialect: Arc<dyn Dialect>,
+    pub(crate) classify: Classify,
     savepoints: usize,
     /// The error of a statement, which no rollback to a savepoint has taken back.
     failure: Option<String>,
@@ -97,19 +107,28 @@ impl Branch {
         }
     }
 
+    pub(crate) async fn query(&mut self, statement: &str) -> Result<Option<String>, Error> {
+        let found = self.session().query(statement).await;
+        found.map_err(|error| self.explain(error))
+    }
+
+    /// Fails if the work has made a mistake that the server would commit.
+    async fn check_work(&mut self) -> Result<(), Error> {
+        self.check_failure()?;
+        if let Some(query) = self.dialect.mistake_query(&self.terms)
+            && let Some(mistake) = self.query(query).await?
+        {
+            return Err(Error::mistake(&self.terms.name, mistake));
+        }
+        Ok(())
+    }
+
     /// Returns the part for the commit request. With `is_prompt`, that request must follow at once.
     pub(crate) async fn prepare(mut self, is_prompt: bool) -> Result<Part, Error> {
-        self.check_failure()?;
-        let checked = self.checked.clone();
-        if let Some(query) = checked.dialect.mistake_query(&self.terms) {
-            let found = self.session().query(query).await;
-            if let Some(mistake) = found.map_err(|error| self.explain(error))? {
-                return Err(Error::mistake(&self.terms.name, mistake));
-            }
-        }
-        let (statements, part) = checked.dialect.prepare(&self.terms, is_prompt);
+        self.check_work().await?;
+        let (statements, part) = self.dialect.prepare(&self.terms, is_prompt);
         let mut session = self.session.take().expect("each end consumes the branch");
-        let prepared = match checked.dialect.must_disconnect() {
+        let prepared = match self.dialect.must_disconnect() {
             true => session.execute(&statements).await,
             false => session.end(&statements).await,
         };
@@ -129,7 +148,7 @@ impl Branch {
     }
 
     async fn has_leaked(&mut self) -> bool {
-        for (check, sign) in self.checked.dialect.leak_checks(&self.terms) {
+        for (check, sign) in self.dialect.leak_checks(&self.terms) {
             let Err(error) = self.session().execute(&check).await else {
                 return false;
             };
@@ -145,10 +164,7 @@ impl Branch {
     }
 
     fn rollback(&mut self) -> impl Future<Output = ()> + use<> {
-        let (session, statements) = (
-            self.session.take(),
-            self.checked.dialect.rollback(&self.terms),
-        );
+        let (session, statements) = (self.session.take(), self.dialect.rollback(&self.terms));
         async move {
             if let Some(session) = session {
                 // After a failure the connection is closed, which rolls back, too.

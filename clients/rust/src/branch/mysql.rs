@@ -1,6 +1,7 @@
 //! The statements for MariaDB and MySQL. These servers refuse COMMIT and ROLLBACK in an XA transaction.
 
 use triumvir_client::{Branch as Statements, Part};
+use triumvir_wire::document::branch::xid;
 
 use super::Terms;
 use super::dialect::{Dialect, hex};
@@ -12,9 +13,11 @@ const LOCK_TIMEOUT: &str = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, 
     CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)";
 const RESTORE: &str = "SET innodb_lock_wait_timeout = CAST(@triumvir_timeout AS UNSIGNED)";
 
+/// The default is for local steps, which neither prepare nor know an identity.
+#[derive(Default)]
 pub(super) struct MySql {
     is_mariadb: bool,
-    /// An assignment that fails in another database.
+    /// A further assignment, which fails in another database.
     assertion: String,
 }
 
@@ -31,7 +34,7 @@ impl MySql {
         Ok(Self {
             is_mariadb: server.as_deref() == Some("mariadb"),
             assertion: format!(
-                "sql_warnings = IF(CAST(({query}) AS BINARY) = x'{value}', @@sql_warnings, 2)"
+                ", sql_warnings = IF(CAST(({query}) AS BINARY) = x'{value}', @@sql_warnings, 2)"
             ),
         })
     }
@@ -39,7 +42,7 @@ impl MySql {
 
 impl Dialect for MySql {
     fn begin(&self, terms: &Terms) -> String {
-        let mut all = vec![format!("{LOCK_TIMEOUT}, {}", self.assertion)];
+        let mut all = vec![format!("{LOCK_TIMEOUT}{}", self.assertion)];
         // Without autocommit, the assertion has begun a transaction.
         all.push("ROLLBACK AND NO CHAIN".to_owned());
         all.extend(
@@ -56,6 +59,11 @@ impl Dialect for MySql {
         // After the marker, which may wait for a lock.
         last.insert(1, RESTORE.to_owned());
         (last.join("; "), Part::Prepared(Vec::new()))
+    }
+
+    fn commit(&self, terms: &Terms, last: &str) -> String {
+        let xid = xid(&terms.name, terms.txn);
+        format!("{last}; {RESTORE}; XA END {xid}; XA COMMIT {xid} ONE PHASE")
     }
 
     fn rollback(&self, terms: &Terms) -> String {

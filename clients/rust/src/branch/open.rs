@@ -15,7 +15,7 @@ use crate::{Database, Error, lock};
 /// A pool leads to the database with this identity.
 pub(crate) struct Checked {
     identity: Arc<Identity>,
-    pub(super) dialect: Box<dyn Dialect>,
+    dialect: Arc<dyn Dialect>,
 }
 
 impl Branch {
@@ -24,7 +24,7 @@ impl Branch {
         let mistake = if !std::ptr::addr_eq(Arc::as_ptr(&self.pool), Arc::as_ptr(&database.pool)) {
             "the transaction uses another `Database` of this name. Make one, and clone it"
         } else if database.isolation.is_some() && database.isolation != self.terms.isolation {
-            "only the first `tx.at` can set the isolation level"
+            "only the first `tx.at` can set the isolation level, or the declaration of a local step"
         } else {
             return Ok(());
         };
@@ -47,6 +47,7 @@ impl Branch {
             name: name.clone(),
             txn,
             isolation: database.isolation,
+            idle_max: None,
         };
         let session = database.pool.begin(&checked.dialect.begin(&terms)).await;
         let session = session.map_err(|error| match Cause::of(&error, D::cause) {
@@ -62,7 +63,7 @@ impl Branch {
             terms,
             session: Some(Box::new(session)),
             pool: database.pool.clone(),
-            checked,
+            dialect: checked.dialect.clone(),
             classify: D::cause,
             savepoints: 0,
             failure: None,
@@ -103,13 +104,13 @@ async fn check<D: Driver>(
 async fn ask<D: Driver>(
     pool: &D,
     identity: &Identity,
-) -> anyhow::Result<(String, Box<dyn Dialect>)> {
+) -> anyhow::Result<(String, Arc<dyn Dialect>)> {
     let mut session = Box::new(pool.begin("START TRANSACTION").await?);
     let query = format!("SELECT COALESCE(({}), 'no database')", identity.query);
     let found = session.query(&query).await?.unwrap_or_default();
-    let dialect: Box<dyn Dialect> = match D::SERVER {
-        Server::Postgres => Box::new(Postgres::ask(&mut *session).await?),
-        Server::MySql => Box::new(MySql::ask(&mut *session, identity).await?),
+    let dialect: Arc<dyn Dialect> = match D::SERVER {
+        Server::Postgres => Arc::new(Postgres::ask(&mut *session).await?),
+        Server::MySql => Arc::new(MySql::ask(&mut *session, identity).await?),
     };
     // A connection to the former place of a database that has moved must not stay in the pool.
     if found == identity.value {

@@ -29,6 +29,10 @@ const WATCH_CLIENT: &str = "client_connection_check_interval";
 const LATE_LOCK: &str = "SELECT 'at this isolation level, the work would read rows from before its LOCK TABLE. \
     Use Isolation::ReadCommitted'::text FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' \
     AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1";
+/// Fails if the server has a synchronous standby. Only a warning shows that the wait for it was cancelled, and the drivers
+/// hide warnings. See docs/internals/durability.md.
+const NO_STANDBY: &str = "SELECT (CASE current_setting('synchronous_standby_names') WHEN '' THEN '1' \
+    ELSE 'with a synchronous standby, a local step in Rust cannot know that its commit is durable: use `step`' END)::int";
 
 #[derive(serde::Deserialize)]
 pub(super) struct Postgres {
@@ -66,6 +70,12 @@ impl Postgres {
     }
 }
 
+fn close_guard(terms: &Terms) -> String {
+    Statements::postgres(&terms.name, terms.txn, "")
+        .last
+        .remove(0)
+}
+
 impl Dialect for Postgres {
     fn begin(&self, terms: &Terms) -> String {
         let level = terms.isolation.map_or("", Isolation::sql);
@@ -91,7 +101,11 @@ impl Dialect for Postgres {
             .first
             .join("; ");
         let mark = format!("set_config('{MARK}', '{}', false)", terms.txn);
-        format!("BEGIN {level}; {fence}; {guard}; SELECT {mark}, {LOCK_TIMEOUT}{watch}")
+        let idle = terms.idle_max.map_or(String::new(), |time| {
+            let millis = time.as_millis();
+            format!("; SET LOCAL idle_in_transaction_session_timeout = {millis}")
+        });
+        format!("BEGIN {level}; {fence}; {guard}; SELECT {mark}, {LOCK_TIMEOUT}{watch}{idle}")
     }
 
     fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part) {
@@ -101,21 +115,23 @@ impl Dialect for Postgres {
         (format!("{}; {}", self.unfence(), last.join("; ")), part)
     }
 
+    fn commit(&self, terms: &Terms, last: &str) -> String {
+        let (close, unfence) = (close_guard(terms), self.unfence());
+        format!("{close}; {last}; {NO_STANDBY}; {unfence}; COMMIT")
+    }
+
     fn rollback(&self, _: &Terms) -> String {
         // Without a transaction of its own, the change would be part of one that a driver begins in the same message.
         format!("ROLLBACK; BEGIN; {}; COMMIT", self.unfence())
     }
 
     fn leak_checks(&self, terms: &Terms) -> Vec<(String, &'static str)> {
-        let close = Statements::postgres(&terms.name, terms.txn, "")
-            .last
-            .remove(0);
         // A transaction that has failed refuses CLOSE, whether or not it is the branch.
         let compare = format!(
             "ROLLBACK AND CHAIN; SELECT 1 / (current_setting('{MARK}') <> '{}')::int",
             terms.txn
         );
-        vec![(close, "34000"), (compare, "22012")]
+        vec![(close_guard(terms), "34000"), (compare, "22012")]
     }
 
     fn mistake_query(&self, terms: &Terms) -> Option<&'static str> {

@@ -60,6 +60,10 @@ impl Cause {
         self.is("25006", &[1290, 1792, 1836])
     }
 
+    pub(crate) fn is_lock_timeout(&self) -> bool {
+        self.is("55P03", &[1205])
+    }
+
     pub(crate) fn is_missing_table(&self) -> bool {
         self.is("42P01", &[1146])
     }

@@ -1,5 +1,6 @@
 //! Sagas whose steps have typed values, and use registered databases. The plain client's worker runs them.
 
+mod local;
 mod step;
 
 use std::collections::HashMap;
@@ -8,17 +9,22 @@ use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use triumvir_client::{Code, Failure, SagaDescription, SagaPlan, SagaStep, StepAttempt, StepError};
+use triumvir_client::{
+    ApiError, Code, Failure, SagaDescription, SagaPlan, SagaStep, StepAttempt, StepError,
+};
 
+use self::local::Local;
 pub use self::step::Step;
 use self::step::Stop;
 use crate::transaction::{Attempt, call_hooks};
-use crate::{Error, Triumvir, Tx};
+use crate::{Database, Error, Triumvir, Tx};
 
 type Running<'a> = BoxFuture<'a, anyhow::Result<Option<Value>>>;
+type Work<'a, I> = Box<dyn Fn(Tx<'a>, Step<I>) -> Running<'a> + Send + Sync + 'a>;
 
 enum Function<'a, I> {
-    Transaction(Box<dyn Fn(Tx<'a>, Step<I>) -> Running<'a> + Send + Sync + 'a>),
+    Transaction(Work<'a, I>),
+    Local(Local, Work<'a, I>),
     Call(Box<dyn Fn(Step<I>) -> Running<'a> + Send + Sync + 'a>),
 }
 
@@ -53,11 +59,15 @@ impl<I: Serialize> Saga<'_, I> {
     /// # Errors
     ///
     /// The cluster has refused or not answered. It is safe to repeat the call.
-    pub async fn start(&self, key: &str, input: &I) -> Result<SagaDescription, Failure> {
+    pub async fn start(&self, key: &str, input: &I) -> Result<SagaDescription, ApiError> {
         let input = serde_json::to_string(input)
             .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
         let name = format!("{}/{key}", self.kind);
-        self.triumvir.client().sagas().start(&name, input).await
+        self.triumvir
+            .client()
+            .sagas()
+            .start_with_reason(&name, input, None)
+            .await
     }
 }
 
@@ -75,6 +85,22 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
         self.then(SagaStep::step(name)).forward(name, function)
     }
 
+    /// Adds a local step: an ordinary transaction in `database`, which commits exactly once. That database needs neither an
+    /// adapter nor prepared transactions. The work can enter no other one, and adds no parts.
+    pub fn local<D, T: Serialize, F>(
+        self,
+        name: &str,
+        database: &Database<D>,
+        work: impl Fn(Tx<'a>, Step<I>) -> F + Send + Sync + 'a,
+    ) -> Self
+    where
+        F: Future<Output = anyhow::Result<T>> + Send + 'a,
+    {
+        let work = Box::new(move |tx, step| running(work(tx, step)));
+        let function = Function::Local(Local::at(database), work);
+        self.then(SagaStep::local(name)).forward(name, function)
+    }
+
     /// Adds a step outside any transaction. It can run several times, always with the same `step.key`.
     pub fn call<T: Serialize, F>(
         self,
@@ -88,7 +114,7 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
         self.then(SagaStep::call(name)).forward(name, function)
     }
 
-    /// Gives the last [`step`](Self::step) its compensation.
+    /// Gives the last [`step`](Self::step) or [`local`](Self::local) step its compensation, which is of the same kind.
     ///
     /// # Panics
     ///
@@ -97,9 +123,12 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
     where
         F: Future<Output = anyhow::Result<()>> + Send + 'a,
     {
-        self.backward(Function::Transaction(Box::new(move |tx, step| {
-            running(work(tx, step))
-        })))
+        let work = Box::new(move |tx, step| running(work(tx, step)));
+        let function = match self.functions.get(&(self.last.clone(), false)) {
+            Some(Function::Local(local, _)) => Function::Local(local.clone(), work),
+            _ => Function::Transaction(work),
+        };
+        self.backward(function)
     }
 
     /// Gives the last [`call`](Self::call) its compensation.
@@ -143,7 +172,7 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
         let fits = forward.map(std::mem::discriminant) == Some(std::mem::discriminant(&function));
         assert!(
             fits,
-            "`undo` must follow `step`, and `undo_call` must follow `call`"
+            "`undo` must follow `step` or `local`, and `undo_call` must follow `call`"
         );
         self.functions.insert((self.last.clone(), true), function);
         self.with(SagaStep::undo)
@@ -168,7 +197,17 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
             Err(error @ Error::Leaked(_)) => return Err(StepError::Stuck(error.to_string())),
             Err(error) => error,
         };
+        if let Error::Work(own) = &error
+            && !own.is::<Stop>()
+        {
+            // This form has the causes, and the backtrace if RUST_BACKTRACE asks for one.
+            attempt.set_traceback(format_args!("{own:?}"));
+        }
         match error.downcast()? {
+            Stop::BadResult(why) => {
+                attempt.fail_for_result(&why).await?;
+                Err(why.into())
+            }
             Stop::Plain(why) => Err(why),
             Stop::Fatal(why) => {
                 attempt.fail_for_good(&why).await?;
@@ -178,11 +217,20 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
     }
 
     async fn run(&self, claimed: &StepAttempt) -> Result<Value, Error> {
-        let step = Step::new(claimed.clone()).map_err(Error::Work)?;
+        let step = Step::new(claimed.clone()).map_err(Error::Work);
         let work = match self.functions.get(&(claimed.step.clone(), claimed.undo)) {
             Some(Function::Transaction(work)) => work,
+            Some(Function::Local(local, work)) => {
+                // An input that cannot be read must not keep the step from being given up.
+                let work = |tx| -> Running<'_> { Box::pin(async move { work(tx, step?).await }) };
+                // The worker reports the marker's result in the place of this one.
+                return local
+                    .run(&self.triumvir.cluster, claimed, work)
+                    .await
+                    .map(|()| Value::Null);
+            }
             Some(Function::Call(call)) => {
-                return Ok(call(step)
+                return Ok(call(step?)
                     .await
                     .map_err(Error::of_work)?
                     .unwrap_or_default());
@@ -194,6 +242,7 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
                 ));
             }
         };
+        let step = step?;
         let attempt = Attempt::of_step(
             self.triumvir.cluster.clone(),
             claimed.txn(),
@@ -223,5 +272,7 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
 fn running<'a, T: Serialize>(
     work: impl Future<Output = anyhow::Result<T>> + Send + 'a,
 ) -> Running<'a> {
-    Box::pin(async move { step::write(work.await?) })
+    Box::pin(async move {
+        step::write(work.await?).map_err(|error| Stop::BadResult(error.to_string()).into())
+    })
 }

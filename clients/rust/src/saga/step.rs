@@ -26,6 +26,9 @@ pub(super) enum Stop {
     /// No retry can cure it.
     #[error("{0}")]
     Fatal(String),
+    /// The function has returned a result that cannot be stored.
+    #[error("{0}")]
+    BadResult(String),
 }
 
 impl<I: DeserializeOwned> Step<I> {

@@ -37,10 +37,14 @@ pub(crate) struct Attempt {
 pub(super) struct Used {
     pub(super) participants: BTreeSet<String>,
     pub(super) drivers: Vec<Classify>,
+    /// Whether a database could not be entered for lack of a connection.
+    pub(super) lacks_connection: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Open {
+    /// Whether this is a local step, which has only the branch that it began with.
+    pub(super) is_local: bool,
     pub(super) slots: BTreeMap<Arc<str>, Slot>,
     pub(super) effects: Vec<Effect>,
     /// For each open savepoint, how many of the effects are older.
@@ -97,6 +101,17 @@ impl Attempt {
 
     pub(crate) fn of_step(cluster: Arc<Cluster>, id: TxnId, number: u32) -> Arc<Self> {
         Self::new(cluster, (id, id), number, number == 1)
+    }
+
+    pub(crate) fn of_local_step(cluster: Arc<Cluster>, branch: Branch, number: u32) -> Arc<Self> {
+        let attempt = Self::of_step(cluster, branch.terms.txn, number);
+        lock(&attempt.used).drivers.push(branch.classify);
+        *lock(&attempt.open) = Some(Open {
+            is_local: true,
+            slots: [(branch.terms.name.clone(), Slot::new(Some(branch).into()))].into(),
+            ..Open::default()
+        });
+        attempt
     }
 
     pub(super) fn next(&self, id: TxnId) -> Arc<Self> {
@@ -158,6 +173,17 @@ impl Attempt {
     pub(super) fn is_transient(&self, error: &anyhow::Error) -> bool {
         self.cause_of_work(error)
             .is_some_and(|it| it.is_transient(self.began.elapsed()))
+    }
+
+    /// Whether it has waited in vain for a lock or a connection, which another transaction may hold.
+    pub(super) fn was_blocked(&self, error: &Error) -> bool {
+        if let Error::Work(own) = error
+            && let Some(wrapped) = own.chain().find_map(|it| it.downcast_ref())
+        {
+            return self.was_blocked(wrapped);
+        }
+        self.cause(error).is_some_and(|it| it.is_lock_timeout())
+            || lock(&self.used).lacks_connection
     }
 
     pub(super) fn cause(&self, error: &Error) -> Option<Cause> {

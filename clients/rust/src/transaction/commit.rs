@@ -2,21 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
-use triumvir_client::{Code, CommitError, Failure, Part, Results};
+use triumvir_client::{ApiError, Code, CommitError, Failure, Part, Results};
 
 use super::attempt::{Attempt, Effect};
 use crate::Error;
-use crate::branch::Branch;
-
-/// A server keeps a session that waits for its standby, even if the client has gone. So a PREPARE that is given up keeps its
-/// place in the pool for this long, and sessions do not pile up.
-const LINGER: Duration = Duration::from_secs(600);
+use crate::branch::{Branch, LINGER};
 
 /// The branches and effects of work that has returned.
 pub(crate) struct Done {
@@ -42,6 +37,16 @@ impl Done {
             branches,
             effects,
         }
+    }
+
+    /// The branch and the hooks of a local step.
+    pub(crate) fn into_local(mut self) -> (Branch, Vec<BoxFuture<'static, ()>>) {
+        let hooks = self.effects.into_iter().filter_map(|effect| match effect {
+            Effect::Hook(hook) => Some(hook),
+            _ => None,
+        });
+        let branch = self.branches.pop().expect("a local step begins with one");
+        (branch, hooks.collect())
     }
 
     /// Runs in a task of its own, so that a dropped future cannot leave prepared work behind.
@@ -114,15 +119,19 @@ impl Done {
 }
 
 impl Prepared {
-    async fn add(&mut self, attempt: &Attempt, effect: Effect) -> Result<(), Failure> {
+    async fn add(&mut self, attempt: &Attempt, effect: Effect) -> Result<(), ApiError> {
         let sagas = attempt.cluster.client.sagas();
         self.is_bound |= matches!(effect, Effect::Start { .. } | Effect::Signal(_));
         match effect {
             Effect::Part(name, part) => self.parts.push((name, part)),
             Effect::Hook(hook) => self.hooks.push(hook),
             Effect::TraceParent(parent) => self.trace_parent = parent,
-            Effect::Start { saga, input } => _ = sagas.start_in(attempt.id, &saga, input).await?,
-            Effect::Signal(signal) => _ = sagas.send(signal.within(attempt.id)).await?,
+            Effect::Start { saga, input } => {
+                _ = sagas
+                    .start_with_reason(&saga, input, Some(attempt.id))
+                    .await?
+            }
+            Effect::Signal(signal) => _ = sagas.send_with_reason(signal.within(attempt.id)).await?,
         }
         Ok(())
     }

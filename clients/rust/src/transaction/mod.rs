@@ -3,6 +3,7 @@
 mod attempt;
 mod commit;
 mod connection;
+mod turn;
 mod tx;
 
 use std::fmt;
@@ -13,8 +14,9 @@ use tokio::time::{Instant, sleep};
 use triumvir_client::{Client, Code, Results};
 
 pub(crate) use self::attempt::Attempt;
-pub(crate) use self::commit::call_hooks;
+pub(crate) use self::commit::{Done, call_hooks};
 pub use self::connection::Connection;
+use self::turn::Turn;
 pub use self::tx::Tx;
 use crate::cluster::Cluster;
 use crate::{Builder, Error};
@@ -102,6 +104,7 @@ impl Triumvir {
             until: Instant::now() + self.cluster.patience,
         };
         let mut attempt = Attempt::first(self.cluster.clone(), self.cluster.new_id().await?);
+        let (mut was_blocked, mut turn) = (false, None);
         loop {
             let committed = async {
                 let (value, done) = attempt.run(&mut work).await?;
@@ -112,8 +115,13 @@ impl Triumvir {
                 Err(error) if self.may_retry(&attempt, &error) => error,
                 ended => return ended,
             };
+            drop(turn.take());
+            was_blocked |= attempt.was_blocked(&error);
             tracing::info!(txn = %attempt.id, %error, "an attempt has failed with a transient error");
             self.wait_after(&attempt, error, &mut pauses).await?;
+            if was_blocked {
+                turn = Turn::take(&self.cluster, pauses.until).await;
+            }
             attempt = attempt.next(self.cluster.new_id().await?);
         }
     }

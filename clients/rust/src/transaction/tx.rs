@@ -140,6 +140,7 @@ impl Tx<'_> {
         consumer: &str,
         id: impl AsRef<[u8]>,
     ) -> Result<(), Error> {
+        self.refuse_if_local("use `once`")?;
         let (name, mut slot) = (&database.name, self.slot(database)?);
         // Work that ignores an error of this call must not commit without the row.
         self.begin_call()?;
@@ -239,7 +240,26 @@ impl Tx<'_> {
     }
 
     fn push(&self, effect: Effect) -> Result<(), Error> {
+        if !matches!(effect, Effect::Hook(_) | Effect::TraceParent(_)) {
+            self.refuse_if_local("add a part, or start or signal a saga")?;
+        }
         self.change(|open| open.effects.push(effect))
+    }
+
+    /// A local step that ignores this error cannot commit either.
+    fn refuse_if_local(&self, what: &str) -> Result<(), Error> {
+        let mistake = || {
+            Error::NotPrepared(format!(
+                "a local step cannot {what}. Use `step`, or the outbox"
+            ))
+        };
+        self.attempt.while_open(|open| {
+            if open.is_local {
+                open.doom.get_or_insert_with(mistake);
+                return Err(mistake());
+            }
+            Ok(())
+        })
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Open) -> T) -> Result<T, Error> {
@@ -279,6 +299,7 @@ impl Tx<'_> {
     }
 
     async fn open<D: Driver>(&self, database: &Database<D>) -> Result<Branch, Error> {
+        self.refuse_if_local("enter another database")?;
         let (cluster, name) = (&self.attempt.cluster, &database.name);
         let time = {
             let mut used = lock(&self.attempt.used);
@@ -291,6 +312,8 @@ impl Tx<'_> {
         };
         self.begin_call()?;
         let opened = tokio::time::timeout(time, Branch::open(cluster, database, self.id())).await;
+        lock(&self.attempt.used).lacks_connection |=
+            matches!(opened, Err(_) | Ok(Err(Error::Work(_))));
         let branch = opened.map_err(|_| {
             Error::Conflict(format!("{name}: there was no connection within {time:?}"))
         })??;

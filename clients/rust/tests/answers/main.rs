@@ -1,6 +1,9 @@
-//! The cases of clients/answers.json.
+//! The cases of clients/answers.json and clients/workers.json.
 
 mod replica;
+mod transcript;
+mod translate;
+mod workers;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

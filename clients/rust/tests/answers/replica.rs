@@ -208,7 +208,7 @@ async fn commit_many(server: u64, script: Shared, body: Body) -> Response {
 }
 
 /// An answer that is broken, or not from a replica.
-fn foreign(answer: &Value) -> Option<Response> {
+pub(crate) fn foreign(answer: &Value) -> Option<Response> {
     let Some(status) = answer["status"].as_u64().filter(|_| answer["cut"] != true) else {
         return Some(grpc(stream::iter([Err("broken")])));
     };
@@ -220,7 +220,7 @@ fn foreign(answer: &Value) -> Option<Response> {
         .then(|| (status, body.to_string()).into_response())
 }
 
-fn outcome(answer: &Value) -> Option<v1::Outcome> {
+pub(crate) fn outcome(answer: &Value) -> Option<v1::Outcome> {
     use v1::abort_cause::Kind;
     let (body, cause) = (&answer["body"], &answer["body"]["cause"]);
     if body["outcome"] == "committed" || body["applied"] == "applied" {
@@ -257,12 +257,13 @@ fn outcome(answer: &Value) -> Option<v1::Outcome> {
     })
 }
 
-fn refusal(answer: &Value) -> v1::Refusal {
+pub(crate) fn refusal(answer: &Value) -> v1::Refusal {
     let text = |name: &str| answer["body"][name].as_str().unwrap_or_default().to_owned();
     v1::Refusal {
         code: text("code"),
         applied: text("applied"),
         detail: text("detail"),
+        reason: text("reason"),
         leader: String::new(),
     }
 }
@@ -273,7 +274,7 @@ async fn read<M: Message + Default>(body: &mut Body) -> Option<M> {
     Some(M::decode(data.get(5..)?).unwrap())
 }
 
-fn framed(message: &impl Message) -> Sent {
+pub(crate) fn framed(message: &impl Message) -> Sent {
     let length = (message.encoded_len() as u32).to_be_bytes();
     Ok(Frame::data(
         [&[0], &length[..], &message.encode_to_vec()]
@@ -282,7 +283,7 @@ fn framed(message: &impl Message) -> Sent {
     ))
 }
 
-fn grpc(messages: impl Stream<Item = Sent> + Send + 'static) -> Response {
+pub(crate) fn grpc(messages: impl Stream<Item = Sent> + Send + 'static) -> Response {
     let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]);
     let body = StreamBody::new(messages.chain(stream::iter([Ok(Frame::trailers(trailers))])));
     ([("content-type", "application/grpc")], Body::new(body)).into_response()

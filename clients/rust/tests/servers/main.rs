@@ -2,14 +2,19 @@
 
 mod contract;
 mod libraries;
+mod local;
 mod mysql;
+mod pooler;
 mod postgres;
 mod shop;
+mod standby;
+mod test_server;
+mod waits;
 mod without_drivers;
 
 macro_rules! contract {
     ($module:ident, $library:ty) => {
-        contract!($module, $library:
+        contract!($module, $library, contract: [
             a_commit_returns_its_value_and_runs_its_hooks
             an_early_return_and_a_panic_leave_nothing
             a_future_may_be_dropped_at_every_await
@@ -23,15 +28,21 @@ macro_rules! contract {
             a_read_only_session_leaves_the_pool
             a_message_takes_effect_once
             a_saga_has_typed_values_and_outlasts_a_panic
-        );
+        ], local: [
+            a_local_step_commits_once_and_is_compensated
+            the_marker_of_another_attempt_decides
+            local_work_cannot_commit_without_its_marker
+            a_local_step_with_too_large_a_result_has_no_effect
+            expired_markers_are_deleted
+        ]);
     };
-    ($module:ident, $library:ty: $($test:ident)*) => {
-        mod $module {$(
+    ($module:ident, $library:ty, $($file:ident: [$($test:ident)*]),*) => {
+        mod $module {$($(
             #[tokio::test]
             async fn $test() -> anyhow::Result<()> {
-                crate::contract::$test::<$library>().await
+                crate::$file::$test::<$library>().await
             }
-        )*}
+        )*)*}
     };
 }
 

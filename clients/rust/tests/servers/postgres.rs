@@ -1,6 +1,5 @@
 //! What only one library has, or only PostgreSQL.
 
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
@@ -9,6 +8,7 @@ use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 use triumvir::{Error, Isolation, OutboxRow};
 
 use crate::libraries::{Diesel, Library as _};
+use crate::pooler::Pooler;
 use crate::shop::{Shop, assert_mistake};
 
 async fn ordinary(connection: &mut PgConnection, sql: &str) -> sqlx::Result<()> {
@@ -194,12 +194,7 @@ async fn a_deferred_constraint_fails_with_the_error_of_the_driver() -> Result<()
 #[tokio::test]
 async fn a_row_of_the_outbox_starts_its_saga() -> Result<()> {
     let shop = Shop::<PgPool>::open().await?;
-    let table = std::process::Command::new("triumvir")
-        .args(["outbox", "table", "postgres"])
-        .output()?;
-    shop.pools[0]
-        .send_alone(str::from_utf8(&table.stdout)?)
-        .await?;
+    shop.create_outbox().await?;
     let row = OutboxRow::start(&format!("relayed/{}", shop.table), 42)?;
     let pool = shop.pools[0].clone();
     let write = async move {
@@ -245,26 +240,8 @@ async fn a_session_keeps_its_own_read_only_setting_or_follows_the_server() -> Re
 /// Proves: the pooler's one session stays writable for its next client, and the caller learns of a leak.
 #[tokio::test]
 async fn behind_a_pooler_there_is_no_fence() -> Result<()> {
-    let (shop, directory) = (Shop::<PgPool>::open().await?, tempfile::tempdir()?);
-    let (host, port) = (std::env::var("PGHOST")?, std::env::var("PGPORT")?);
-    let (file, sockets) = (
-        directory.path().join("pooler.ini"),
-        directory.path().display(),
-    );
-    let settings = format!(
-        "[databases]\nstock = host={host} port={port} user=app\n[pgbouncer]\nunix_socket_dir = {sockets}\nauth_type = any\n\
-         pool_mode = transaction\ndefault_pool_size = 1\nignore_startup_parameters = extra_float_digits\n"
-    );
-    std::fs::write(&file, settings)?;
-    std::fs::set_permissions(&directory, PermissionsExt::from_mode(0o777))?;
-    let user = (file.metadata()?.uid() == 0).then_some("--user=nobody");
-    let _pooler = tokio::process::Command::new("/usr/sbin/pgbouncer")
-        .arg("--quiet")
-        .args(user)
-        .arg(&file)
-        .kill_on_drop(true)
-        .spawn()?;
-    let pool = PgPool::connect_lazy(&format!("postgres:///stock?host={sockets}&port=6432"))?;
+    let (shop, pooler) = (Shop::<PgPool>::open().await?, Pooler::start(1)?);
+    let pool = pooler.pool("stock")?;
     let stock = triumvir::Database::new("stock", pool.clone());
     let send = async |sql: &str| {
         shop.triumvir

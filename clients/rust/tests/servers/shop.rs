@@ -2,8 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use tokio::sync::OnceCell;
+use triumvir::client::SagaDescription;
 use triumvir::driver::Session as _;
-use triumvir::testing::LocalCluster;
+use triumvir::testing::{LocalCluster, TestServer};
 use triumvir::{Database, Error, Triumvir, Tx};
 
 use crate::libraries::{Library, url};
@@ -18,7 +19,7 @@ pub(crate) async fn cluster() -> &'static LocalCluster {
             ("stock", &*url("stock")),
             ("keys", "kv"),
         ];
-        LocalCluster::start_with(&participants, &["--outbox=orders=saga.relayed"])
+        LocalCluster::start_with(&participants, &["--outbox=orders=saga.relayed,saga.told"])
             .await
             .unwrap()
     };
@@ -31,7 +32,7 @@ pub(crate) struct Shop<L> {
     pub(crate) stock: Database<L>,
     pub(crate) pools: Vec<L>,
     pub(crate) table: String,
-    auditors: Vec<L>,
+    pub(crate) auditors: Vec<L>,
 }
 
 impl<L: Library> Shop<L> {
@@ -41,6 +42,17 @@ impl<L: Library> Shop<L> {
     }
 
     pub(crate) async fn with_connections(size: u32) -> Result<Self> {
+        Self::with_client(cluster().await.builder().build()?, size).await
+    }
+
+    /// With a server of its own, which does not know the databases.
+    pub(crate) async fn for_local_steps() -> Result<(TestServer, Self)> {
+        let server = TestServer::start(&[]).await?;
+        let shop = Self::with_client(server.builder().build()?, 1).await?;
+        Ok((server, shop))
+    }
+
+    async fn with_client(triumvir: Triumvir, size: u32) -> Result<Self> {
         let (table, mut pools, mut auditors) = (
             format!("t{}", rand::random::<u32>()),
             Vec::new(),
@@ -56,7 +68,7 @@ impl<L: Library> Shop<L> {
             pools.push(L::open(&url(name), size).await?);
         }
         Ok(Self {
-            triumvir: cluster().await.builder().build()?,
+            triumvir,
             orders: Database::new("orders", pools[0].clone()),
             stock: Database::new("stock", pools[1].clone()),
             pools,
@@ -72,6 +84,26 @@ impl<L: Library> Shop<L> {
     pub(crate) async fn add(&self, tx: &Tx<'_>, amount: i32) -> Result<()> {
         L::send(tx, &self.orders, &self.addition(amount)).await?;
         L::send(tx, &self.stock, &self.addition(amount)).await
+    }
+
+    /// Gives the database `orders` in PostgreSQL its outbox, which all tests share.
+    pub(crate) async fn create_outbox(&self) -> Result<()> {
+        static CREATED: OnceCell<()> = OnceCell::const_new();
+        let create = async || {
+            let table = std::process::Command::new("triumvir")
+                .args(["outbox", "table", "postgres"])
+                .output()?;
+            self.pools[0]
+                .send_alone(str::from_utf8(&table.stdout)?)
+                .await
+        };
+        CREATED.get_or_try_init(create).await.copied()
+    }
+
+    /// The saga with this key, whose kind is the table's name.
+    pub(crate) async fn saga(&self, key: &str) -> Result<SagaDescription> {
+        let name = format!("{}/{key}", self.table);
+        Ok(self.triumvir.client().sagas().describe(&name).await?)
     }
 
     /// Checks that the row is not locked, and that an ordinary write through each pool is stored.

@@ -1,14 +1,15 @@
-//! A real cluster for the tests of an application.
+//! Three replicas for the tests of an application.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use tempfile::TempDir;
 
+use super::{participant_options, without_credentials};
 use crate::{Builder, Credentials, Triumvir};
 
 /// Where to look for free ports.
@@ -65,11 +66,7 @@ impl LocalCluster {
                 "--data",
             ])
             .arg(directory.path().join("data"))
-            .args(
-                participants
-                    .iter()
-                    .map(|(name, what)| format!("--participant={name}={what}")),
-            )
+            .args(participant_options(participants))
             .args(options)
             // `triumvir dev` remembers there which directory has last used a database, and this one does not stay.
             .env("XDG_STATE_HOME", directory.path())
@@ -153,14 +150,6 @@ impl Drop for LocalCluster {
         // This closes the standard input first.
         let _ = self.dev.wait();
     }
-}
-
-fn without_credentials(program: &str) -> Command {
-    let mut command = Command::new(program);
-    command
-        .env_remove("TRIUMVIR_TLS")
-        .env_remove("TRIUMVIR_TOKEN_FILE");
-    command
 }
 
 /// The cluster binds its ports only later, and tests run in parallel. So the UDP ports of the same numbers are its lease.

@@ -1,0 +1,163 @@
+//! Branches that commit without the cluster. They have the same guards as all others.
+
+use std::any::Any;
+use std::sync::{Arc, Mutex};
+
+use tokio::time::timeout;
+
+use super::dialect::Dialect;
+use super::mysql::MySql;
+use super::postgres::Postgres;
+use super::semi_sync::{SemiSync, Status};
+use super::{Branch, LINGER, Terms};
+use crate::driver::{Cause, Classify, Driver, Server, Session, async_trait};
+use crate::{Error, lock};
+
+/// A [`Driver`] without its type.
+#[async_trait]
+trait AnyDriver: Any + Send + Sync {
+    async fn session(&self, statements: &str) -> anyhow::Result<Box<dyn Session>>;
+}
+
+#[async_trait]
+impl<D: Driver> AnyDriver for D {
+    async fn session(&self, statements: &str) -> anyhow::Result<Box<dyn Session>> {
+        Ok(Box::new(self.begin(statements).await?))
+    }
+}
+
+/// A pool for local steps. The cluster need not know its database.
+pub(crate) struct LocalPool {
+    pub(crate) server: Server,
+    pool: Arc<dyn AnyDriver>,
+    classify: Classify,
+    dialect: Mutex<Option<Arc<dyn Dialect>>>,
+    semi_sync: SemiSync,
+}
+
+impl LocalPool {
+    pub(crate) fn new<D: Driver>(pool: Arc<D>) -> Self {
+        Self {
+            server: D::SERVER,
+            pool,
+            classify: D::cause,
+            dialect: Mutex::default(),
+            semi_sync: SemiSync::default(),
+        }
+    }
+
+    pub(crate) fn cause(&self, error: &Error) -> Option<Cause> {
+        match error {
+            Error::Work(error) => Cause::of(error, self.classify),
+            _ => None,
+        }
+    }
+
+    /// A transaction without guards.
+    pub(crate) async fn plain(&self) -> anyhow::Result<Box<dyn Session>> {
+        self.pool.session("START TRANSACTION").await
+    }
+
+    pub(crate) async fn begin(&self, terms: Terms) -> anyhow::Result<Branch> {
+        let known = lock(&self.dialect).clone();
+        let mut dialect = match known {
+            Some(dialect) => dialect,
+            None => self.ask_dialect().await?,
+        };
+        let session = match self.pool.session(&dialect.begin(&terms)).await {
+            // The server has changed, or the connection had an open transaction.
+            Err(error)
+                if Cause::of(&error, self.classify).is_some_and(|it| it.is_wrong_value()) =>
+            {
+                dialect = self.ask_dialect().await?;
+                self.pool.session(&dialect.begin(&terms)).await?
+            }
+            session => session?,
+        };
+        Ok(Branch {
+            terms,
+            session: Some(session),
+            pool: self.pool.clone(),
+            dialect,
+            classify: self.classify,
+            savepoints: 0,
+            failure: None,
+        })
+    }
+
+    async fn ask_dialect(&self) -> anyhow::Result<Arc<dyn Dialect>> {
+        let dialect: Arc<dyn Dialect> = match self.server {
+            Server::MySql => Arc::new(MySql::default()),
+            Server::Postgres => {
+                let mut session = self.plain().await?;
+                let dialect = Postgres::ask(&mut *session).await?;
+                session.end("ROLLBACK").await?;
+                Arc::new(dialect)
+            }
+        };
+        *lock(&self.dialect) = Some(dialect.clone());
+        Ok(dialect)
+    }
+
+    /// Sends the `last` statements, and commits. It fails unless that commit is clean, so it can fail although it has committed.
+    pub(crate) async fn commit(
+        self: &Arc<Self>,
+        branch: Branch,
+        last: String,
+    ) -> Result<(), Error> {
+        let (pool, name) = (self.clone(), branch.terms.name.clone());
+        let commit = async move { pool.finish(branch, &last).await };
+        match tokio::spawn(timeout(LINGER, commit)).await {
+            Ok(Ok(ended)) => ended,
+            _ => Err(Error::Work(anyhow::anyhow!(
+                "{name} has not answered COMMIT"
+            ))),
+        }
+    }
+
+    async fn finish(&self, mut branch: Branch, last: &str) -> Result<(), Error> {
+        let committed = async {
+            branch.check_work().await?;
+            let before = self.status(&mut branch).await?;
+            branch
+                .execute(&branch.dialect.commit(&branch.terms, last))
+                .await?;
+            Ok(self.status(&mut branch).await?.follows(&before))
+        };
+        let is_clean = match committed.await {
+            Ok(is_clean) => is_clean,
+            // A failed statement may hide that the work has ended its transaction before.
+            Err(error @ Error::NotPrepared(_)) => {
+                return Err(branch.fail(None).await.unwrap_or(error));
+            }
+            Err(error) => {
+                // This closes the connection, which may lead to a former primary.
+                branch.session = None;
+                return Err(error);
+            }
+        };
+        let nothing = match self.server {
+            Server::Postgres => "SELECT 1",
+            // Without autocommit, even the query for the status can begin a transaction.
+            Server::MySql => "ROLLBACK AND NO CHAIN",
+        };
+        if let Some(session) = branch.session.take() {
+            // After a failure, the connection is closed.
+            let _ = session.end(nothing).await;
+        }
+        let name = &branch.terms.name;
+        is_clean.then_some(()).ok_or_else(|| {
+            Error::Work(anyhow::anyhow!(
+                "{name}: the standby server may lack a commit"
+            ))
+        })
+    }
+
+    async fn status(&self, branch: &mut Branch) -> Result<Status, Error> {
+        match self.server {
+            Server::MySql => self.semi_sync.ask(branch).await,
+            // Its commit fails if there is a synchronous standby.
+            Server::Postgres => Ok(Status::Off),
+        }
+    }
+}
