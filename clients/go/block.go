@@ -6,9 +6,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"slices"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 // A BlockOption is an option of [Transaction.In] and [Transaction.At].
@@ -25,10 +25,14 @@ type block struct {
 }
 
 func (t *Transaction) newBlock(participant string) *block {
-	return &block{Branch: branch.Branch{
-		Participant: participant, Txn: t.id, StepTimeout: t.stepTimeout, Fake: t.client.fake, Cluster: describer{t.client},
+	b := &block{Branch: branch.Branch{
+		Participant: participant, Txn: t.id, Fake: t.client.fake, Cluster: describer{t.client},
 		IsLocal: t.localDatabase != nil, Database: t.localDatabase,
 	}}
+	if t.attempt != nil {
+		b.StepTimeout = t.attempt.Timeout()
+	}
+	return b
 }
 
 func (b *block) apply(options []BlockOption) error {
@@ -94,8 +98,8 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 		}
 		t.exit(b, err)
 	}()
-	err = errInterrupted
-	return t.visit(ctx, &b.Branch, conn)
+	err = tasks.ErrInterrupted
+	return t.runBlock(ctx, &b.Branch, conn)
 }
 
 // begin begins a branch, and makes it the holder of its message.
@@ -109,10 +113,10 @@ func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.C
 	if err := b.Begin(branch.Independent(ctx), conn); err != nil {
 		return err
 	}
-	return t.claim(ctx, b)
+	return t.takeMessage(ctx, b)
 }
 
-func (t *Transaction) visit(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
+func (t *Transaction) runBlock(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
 	if err := t.begin(ctx, b, conn); err != nil {
 		return err
 	}
@@ -142,6 +146,7 @@ func (t *Transaction) enter(b *block, options []BlockOption) error {
 		return err
 	}
 	b.additions, t.running = t.additions, append(t.running, blockAt(b.Participant))
+	t.openBlocks[b.Participant] = true
 	return nil
 }
 
@@ -153,7 +158,7 @@ func (t *Transaction) shareOnce(b *block) error {
 	case b.HasOnce:
 		t.once = &b.Branch
 	case t.once == nil || b.IsPrompt:
-	case t.branches[t.once.Participant] != nil || slices.Contains(t.running, blockAt(t.once.Participant)):
+	case t.branches[t.once.Participant] != nil || t.openBlocks[t.once.Participant]:
 		b.Message = t.once.Message
 	}
 	return nil
@@ -163,13 +168,14 @@ func (t *Transaction) exit(b *block, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.leak, t.wasLost = cmp.Or(t.leak, b.Leak), t.wasLost || b.WasLost
-	if b.hasSavepoint && err != nil && err != errInterrupted && b.Leak == nil {
+	if b.hasSavepoint && err != nil && err != tasks.ErrInterrupted && b.Leak == nil {
 		if b.additions == t.additions {
 			err = nil
 		} else {
 			err = fmt.Errorf("its savepoint cannot take back what was added or prepared meanwhile: %w", err)
 		}
 	}
+	delete(t.openBlocks, b.Participant)
 	t.leave(blockAt(b.Participant), err)
 }
 
@@ -181,7 +187,7 @@ func (t *Transaction) checkNew(participant string) error {
 	if t.localAt != "" {
 		return t.notLocal("a part or a block of its own at " + participant)
 	}
-	if t.parts[participant] != nil || t.branches[participant] != nil || slices.Contains(t.running, blockAt(participant)) {
+	if t.parts[participant] != nil || t.branches[participant] != nil || t.openBlocks[participant] {
 		return mistakef("%s already has its part of this transaction: register the database and use only its "+
 			"wrapper, or do all its work in one block", participant)
 	}

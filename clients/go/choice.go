@@ -8,12 +8,15 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 const (
 	childrenMax    = 1000
 	childInputsMax = 1 << 20
-	needsLevelNine = "needs a cluster at feature level 9"
 	choiceInMarker = ">"
 )
 
@@ -108,13 +111,13 @@ func (a *Attempt) StartChild(kind *Saga, key string, input any) error {
 // choose changes the choice under the transaction's lock. No retry cures an error of change.
 func (a *Attempt) choose(what string, change func(*choice) error) error {
 	return a.add(what, func() error {
-		if a.claim.Undo {
+		if a.assigned.Undo {
 			return futile{refusedf("a compensation cannot call %s", what)}
 		}
-		if err := a.claim.allows(what); err != nil {
+		if err := a.attempt.allows(what); err != nil {
 			return err
 		}
-		if err := change(&a.choice); err != nil {
+		if err := change(&a.attempt.choice); err != nil {
 			return futile{err}
 		}
 		return nil
@@ -122,19 +125,19 @@ func (a *Attempt) choose(what string, change func(*choice) error) error {
 }
 
 // checkChoice follows the function, because its last calls win.
-func (t *Transaction) checkChoice() error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.choice.End && t.choice.hasTimer() {
+func (r *stepRun) checkChoice() error {
+	r.t.mu.Lock()
+	defer r.t.mu.Unlock()
+	if r.choice.End && r.choice.hasTimer() {
 		return futile{refusedf("a step that calls End cannot set a timer")}
 	}
 	return nil
 }
 
 // allows refuses what an older cluster would drop.
-func (c *claim) allows(what string) error {
-	if c.Visit == 0 {
-		return refusedf("%s %s", what, needsLevelNine)
+func (r *stepRun) allows(what string) error {
+	if r.Level < worker.LevelPaths {
+		return refusedf("%s %s", what, cluster.NeedsLevelNine)
 	}
 	return nil
 }
@@ -148,11 +151,11 @@ func delayMillis(what string, duration time.Duration) (int64, error) {
 }
 
 // markerValue returns what the marker of a local step holds.
-func (t *Transaction) markerValue() string {
-	if !t.choice.isMade() {
-		return string(t.stepResult)
+func (r *stepRun) markerValue() string {
+	if !r.choice.isMade() {
+		return string(r.result)
 	}
-	return choiceInMarker + string(mustEncode(report{Result: t.stepResult, choice: t.choice}))
+	return choiceInMarker + string(jsontext.Must(report{Result: r.result, choice: r.choice}))
 }
 
 // readMarker is the reverse of markerValue. It refuses a choice that it does not know, which would be dropped.
@@ -164,7 +167,7 @@ func readMarker(value string) (held report, err error) {
 	if !hasChoice {
 		return report{Result: json.RawMessage(text)}, nil
 	}
-	held.Result = mustEncode(nil)
+	held.Result = jsontext.Must(nil)
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(&held)

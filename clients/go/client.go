@@ -17,16 +17,15 @@ package triumvir
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
-	"triumvir.dev/triumvir/internal/tuning"
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 // Config has the settings of a [Client]. All are optional.
@@ -60,16 +59,13 @@ type Config struct {
 
 // A Client talks to one cluster. It is safe for concurrent use.
 type Client struct {
-	config    Config
-	replicas  *replicas
+	link      *cluster.Link
+	retryOn   func(error) bool
 	fake      branch.Fake
-	clock     atomic.Pointer[clock]
-	cluster   atomic.Pointer[string] // what all its replicas call it. Older ones do not say
 	drivers   map[string]Driver
 	databases sync.Map // those that were up at the last question
 	holders   sync.Map // see holdersAt
 	aborts    abortCounts
-	hedge     time.Duration
 }
 
 // New checks the settings. The client connects when it is used.
@@ -77,35 +73,24 @@ func New(config Config) (c *Client, err error) {
 	if config.Patience < 0 {
 		return nil, fmt.Errorf("triumvir: Patience is negative: %v", config.Patience)
 	}
-	config.Patience = cmp.Or(config.Patience, time.Minute)
-	if config.Transport == nil {
-		warn := func(err error) { c.log().Warn("triumvir: keeping the last usable credentials", "error", err) }
-		if config.Transport, err = newTransport(credentialsOf(config), warn); err != nil {
-			return nil, err
-		}
-	}
-	c = &Client{config: config, hedge: tuning.Hedge}
-	if c.fake, _ = config.Transport.(branch.Fake); c.fake == nil && config.Credentials+config.TokenFile != "" && c.transport() == nil {
-		return nil, errors.New("triumvir: Credentials and TokenFile have no effect on your own Transport")
-	}
+	c = &Client{retryOn: config.RetryOn}
+	c.fake, _ = config.Transport.(branch.Fake)
 	if c.drivers, err = driversOf(config.Databases); err != nil {
 		return nil, err
 	}
-	if c.replicas, err = newReplicas(config.Replicas); err != nil {
+	c.link, err = cluster.New(cluster.Config{
+		Replicas: config.Replicas, Credentials: config.Credentials, TokenFile: config.TokenFile,
+		Patience: cmp.Or(config.Patience, time.Minute), Logger: config.Logger, Trace: config.Trace,
+		Transport: config.Transport, IsFake: c.fake != nil,
+	})
+	if err != nil {
 		return nil, err
-	}
-	if own := c.transport(); own != nil && own.credentials.token != "" && c.replicas.inClearText != "" {
-		return nil, fmt.Errorf("triumvir: replicas: %s: a token is never sent in clear text, so leave out http://", c.replicas.inClearText)
 	}
 	return c, nil
 }
 
 // Close closes the idle connections to the cluster. The next call opens new ones.
-func (c *Client) Close() {
-	if own := c.transport(); own != nil {
-		own.closeIdle()
-	}
-}
+func (c *Client) Close() { c.link.Close() }
 
 // Work is what a transaction does. Its context carries the transaction to nested calls.
 type Work = func(ctx context.Context, t *Transaction) error
@@ -123,11 +108,11 @@ func (c *Client) Transact(ctx context.Context, work Work) error {
 	} else if outer != nil {
 		return outer.nest(ctx, c, work)
 	}
-	until, first := time.Now().Add(c.config.Patience), ""
-	var pause backoff
+	until, first := time.Now().Add(c.link.Patience), ""
+	var pause tasks.Backoff
 	var wanted map[string]Driver
 	for isPrompt := true; ; {
-		id, err := c.newID(ctx)
+		id, err := publicly(c.link.NewID(ctx))
 		first = cmp.Or(first, id)
 		t := c.newTransaction(ctx, id, first)
 		if t.isPrompt, t.isRetried = isPrompt, time.Now().Add(briefWait).Before(until); err == nil {
@@ -138,7 +123,7 @@ func (c *Client) Transact(ctx context.Context, work Work) error {
 		if err == nil || ctx.Err() != nil || time.Now().After(until) || !t.mayRetry(err) {
 			return err
 		}
-		c.log().WarnContext(ctx, "triumvir: retrying the work", "id", id, "error", err)
+		c.link.Log().WarnContext(ctx, "triumvir: retrying the work", "id", id, "error", err)
 		if err := c.waitAfter(ctx, err, &pause, until); err != nil {
 			return err
 		}
@@ -154,11 +139,11 @@ func (c *Client) Begin(ctx context.Context, firstAttempt string, work Work) (err
 		return outer.nest(ctx, c, work)
 	}
 	if firstAttempt != "" {
-		if firstAttempt, err = checkedID(firstAttempt); err != nil {
+		if firstAttempt, err = publicly(cluster.CheckedID(firstAttempt)); err != nil {
 			return err
 		}
 	}
-	id, err := c.newID(ctx)
+	id, err := publicly(c.link.NewID(ctx))
 	if err != nil {
 		return err
 	}
@@ -171,7 +156,7 @@ func (c *Client) Begin(ctx context.Context, firstAttempt string, work Work) (err
 // the end. The other service adds the part [Prepared], sends [Transaction.ID], and must commit only if Join has
 // succeeded.
 func (c *Client) Join(ctx context.Context, id string, work Work) error {
-	id, err := checkedID(id)
+	id, err := publicly(cluster.CheckedID(id))
 	if err != nil {
 		return err
 	}
@@ -190,15 +175,15 @@ func (c *Client) Join(ctx context.Context, id string, work Work) error {
 }
 
 // waitAfter pauses before the next attempt, and until no participant is down. Nothing is locked meanwhile.
-func (c *Client) waitAfter(ctx context.Context, failure error, pause *backoff, until time.Time) error {
+func (c *Client) waitAfter(ctx context.Context, failure error, pause *tasks.Backoff, until time.Time) error {
 	for {
-		if pause.wait(ctx); ctx.Err() != nil {
+		if pause.Wait(ctx); ctx.Err() != nil {
 			return fmt.Errorf("%w, after: %w", ctx.Err(), failure)
 		}
 		if down(failure) == nil {
 			return nil
 		}
-		if _, err := c.begin(ctx, down(failure)...); down(err) == nil {
+		if _, err := publicly(c.link.Begin(ctx, nil, down(failure)...)); down(err) == nil {
 			return err
 		}
 		if time.Now().After(until) {
@@ -213,12 +198,4 @@ func down(err error) []string {
 		return unavailable.Participants
 	}
 	return nil
-}
-
-func (c *Client) log() *slog.Logger { return cmp.Or(c.config.Logger, slog.Default()) }
-
-// transport returns nil if the application has replaced it.
-func (c *Client) transport() *transport {
-	own, _ := c.config.Transport.(*transport)
-	return own
 }

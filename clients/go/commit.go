@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tasks"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 // run is one attempt: the work, its commit or abort, and the hooks.
@@ -30,7 +32,7 @@ func (t *Transaction) call(ctx context.Context, hook func()) {
 	hasReturned := false
 	defer func() {
 		if !hasReturned {
-			t.client.log().ErrorContext(ctx, "triumvir: a function for OnCommit has failed", "id", t.id, "outcome", Committed)
+			t.client.link.Log().ErrorContext(ctx, "triumvir: a function for OnCommit has failed", "id", t.id, "outcome", Committed)
 		}
 	}()
 	hook()
@@ -43,12 +45,14 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	defer func() {
 		t.end(ctx, end, results)
 		if end != committed && (t.mayBeBound || needsAbort && len(t.prepared)+len(t.preparedParts()) > 0) {
-			t.attempt.flush(ctx)
+			if t.attempt != nil {
+				t.attempt.Flush(ctx)
+			}
 			// If this fails, the databases roll back after 30 seconds.
 			_, _ = t.abort(ctx, err)
 		}
 	}()
-	err = errInterrupted
+	err = tasks.ErrInterrupted
 	if err := t.do(ctx, work); err != nil {
 		return err
 	}
@@ -108,7 +112,7 @@ func (t *Transaction) findOutcome(ctx context.Context, doubt error) (json.RawMes
 	if outcome != Aborted && outcome != Committed {
 		outcome = "unknown"
 	}
-	t.client.log().WarnContext(ctx, "triumvir: a commit was interrupted", "id", t.id, "outcome", outcome)
+	t.client.link.Log().WarnContext(ctx, "triumvir: a commit was interrupted", "id", t.id, "outcome", outcome)
 	switch outcome {
 	case Aborted:
 		return nil, fmt.Errorf("triumvir: transaction %s is aborted: %w", t.id, ctx.Err())
@@ -122,11 +126,11 @@ func (t *Transaction) findOutcome(ctx context.Context, doubt error) (json.RawMes
 
 // abort lets the databases roll back, also after the end of ctx. The transaction is no longer open.
 func (t *Transaction) abort(ctx context.Context, cause error) (Outcome, error) {
-	step, isStuck := t.release(cause)
+	step, isStuck := t.abortFields(cause)
 	patience := abortPatience
-	if isStuck || t.attempt.hasLease() {
+	if isStuck || t.attempt != nil && t.attempt.Level >= worker.LevelLeases {
 		// If this word is lost, the work is done again.
-		patience = t.client.config.Patience
+		patience = t.client.link.Patience
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(patience, branch.CleanUp))
 	defer cancel()

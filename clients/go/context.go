@@ -45,32 +45,13 @@ func (c *Client) around(ctx context.Context) (*Transaction, error) {
 		if !t.binds(ctx) {
 			continue
 		}
-		if isOther, err := c.isApartFrom(ctx, t.client); err != nil {
+		if isOther, err := publicly(c.link.IsApartFrom(ctx, t.client.link)); err != nil {
 			return nil, t.change("a nested transaction", func() error { return err })
 		} else if !isOther {
 			return t, nil
 		}
 	}
 	return nil, nil
-}
-
-// isApartFrom reports whether the clients are known to have different clusters. Addresses have many spellings.
-func (c *Client) isApartFrom(ctx context.Context, other *Client) (bool, error) {
-	if c.replicas.overlap(other.replicas) {
-		return false, nil
-	}
-	if c.fake != nil || other.fake != nil {
-		return c.fake != other.fake, nil
-	}
-	for _, client := range []*Client{c, other} {
-		if client.cluster.Load() == nil {
-			if _, err := client.begin(ctx); err != nil {
-				return false, err
-			}
-		}
-	}
-	ours, theirs := *c.cluster.Load(), *other.cluster.Load()
-	return ours != theirs && ours != "" && theirs != "", nil
 }
 
 // binds reports whether work with the transaction's context belongs to it. A goroutine that is left over must not

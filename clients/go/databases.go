@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"sync"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 func driversOf(databases map[string]any) (map[string]Driver, error) {
@@ -149,7 +151,7 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 			t.doom(what, err)
 		}
 	}()
-	err = errInterrupted
+	err = tasks.ErrInterrupted
 	return shared, t.begin(ctx, &b.Branch, &shared.Plain)
 }
 
@@ -184,11 +186,22 @@ func (t *Transaction) prepare(ctx context.Context) error {
 	var others sync.WaitGroup
 	for i, name := range names {
 		if prepare := func() { failures[i] = t.branches[name].Prepare(Independent(ctx)) }; i < len(names)-1 {
-			spawn(&others, prepare)
+			tasks.Spawn(&others, prepare)
 		} else {
 			prepare()
 		}
 	}
 	others.Wait()
 	return cmp.Or(cmp.Or(failures...), ctx.Err())
+}
+
+// Names end up in SQL and in URLs.
+var namePattern = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
+
+func checkName(participant string) error {
+	if !namePattern.MatchString(participant) {
+		return refusedf("%.80q is not the name of a database participant, which has 1 to 40 lowercase letters, "+
+			"digits and hyphens", participant)
+	}
+	return nil
 }

@@ -25,6 +25,9 @@ type SagaDescription struct {
 	Queued   []QueuedSignal  // which no wait has taken
 	Children []Child
 	Timeline []SagaEvent
+
+	// TookEffect says that the step at which the saga is stuck has had its effect. A cancel compensates it.
+	TookEffect bool `json:"took_effect"`
 }
 
 // A QueuedSignal is part of a [SagaDescription].

@@ -1,11 +1,14 @@
 package triumvir
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 // The errors of this package, for [errors.Is]. Only after ErrUnknown may the transaction be committed. Errors of your
@@ -16,19 +19,19 @@ var (
 	// ErrAlreadyDone says that a committed transaction has handled the message of [Once]. Acknowledge the message.
 	ErrAlreadyDone = branch.ErrAlreadyDone
 	// ErrRefused matches each [RefusedError].
-	ErrRefused = errors.New("triumvir: refused")
+	ErrRefused = cluster.ErrRefused
 	// ErrConflict matches a transient [RefusedError]. [Client.Transact] retries it.
 	ErrConflict = errors.New("triumvir: conflict")
 	// ErrUnavailable matches each [UnavailableError].
-	ErrUnavailable = errors.New("triumvir: unavailable")
+	ErrUnavailable = cluster.ErrUnavailable
 	// ErrUnknown matches each [UnknownError].
-	ErrUnknown = errors.New("triumvir: outcome unknown")
+	ErrUnknown = cluster.ErrUnknown
 	// ErrTerminated is the error of [SagaHandle.Wait] for a saga that an operator has ended. It may be half done.
 	ErrTerminated = errors.New("triumvir: an operator has terminated the saga")
 	// ErrCancelled is the error of [Attempt.Heartbeat] if the saga is to be undone, or the worker is stopping.
-	ErrCancelled = errors.New("triumvir: the call must stop")
+	ErrCancelled = worker.ErrCancelled
 	// ErrLost is the error of [Attempt.Heartbeat], and the cause of the function's context, if the attempt was taken back.
-	ErrLost = errors.New("triumvir: the cluster has taken the attempt back")
+	ErrLost = worker.ErrLost
 )
 
 // A RefusedError says that the cluster or a participant refuses, or would refuse. Nothing is committed.
@@ -38,6 +41,12 @@ type RefusedError struct {
 	Reason      string          // what to tell a user
 	Code        string          // the cluster's error code, such as "TV0064", if there is one
 	Answer      json.RawMessage // the whole answer of the cluster, if there is one
+
+	// ClusterReason is the cluster's word for the problem, such as "queue-full" or "unknown-field". The set of words is
+	// open. It is empty without an answer, and for most problems of replicas that lack feature level 11.
+	ClusterReason string
+	// Field is the name that "unknown-field" means, or the value that "unknown-variant" means.
+	Field string
 
 	message    string
 	isConflict bool
@@ -63,7 +72,8 @@ func (e *RefusedError) Is(target error) bool {
 
 // An UnavailableError says that no replica answers, or that a participant is down. Nothing is committed.
 type UnavailableError struct {
-	Participants []string // those of the work, if one of them is down
+	Participants  []string // those of the work, if one of them is down
+	ClusterReason string   // as in a [RefusedError]
 
 	message string
 }
@@ -76,8 +86,9 @@ func (e *UnavailableError) Is(target error) bool { return target == ErrUnavailab
 // An UnknownError says that the transaction may be committed. Ask [Client.Abort] before you do the work again. It
 // never matches the error of a context, which would look like a rollback.
 type UnknownError struct {
-	ID     string          // of the transaction. Empty for a call about a saga: retry that call
-	Answer json.RawMessage // the final answer of the cluster, if one came
+	ID            string          // of the transaction. Empty for a call about a saga: retry that call
+	Answer        json.RawMessage // the final answer of the cluster, if one came
+	ClusterReason string          // as in a [RefusedError]
 
 	message string
 }
@@ -92,10 +103,33 @@ func (e *UnknownError) Error() string {
 // Is matches [ErrUnknown].
 func (e *UnknownError) Is(target error) bool { return target == ErrUnknown }
 
-// isDenied reports whether the cluster refuses the caller. New credentials may end that.
-func isDenied(err error) bool {
-	refused := as[*RefusedError](err)
-	return refused != nil && refused.Code == codeDenied
+// public turns an error of the package cluster into the type that applications get. Others pass through.
+func public(err error) error {
+	switch e, ok := err.(*cluster.Error); {
+	case !ok:
+		return err
+	case e.Kind == ErrUnknown:
+		return &UnknownError{ID: e.Txn, ClusterReason: e.Reason, message: e.Text}
+	case e.Kind == ErrUnavailable:
+		return &UnavailableError{e.Down, e.Reason, e.Text}
+	default:
+		return refusalOf(e)
+	}
+}
+
+func publicly[T any](result T, err error) (T, error) { return result, public(err) }
+
+func refusalOf(e *cluster.Error) *RefusedError {
+	refused := &RefusedError{
+		Reason: e.Text, Code: e.Answer.Code, Answer: e.Answer.Body, ClusterReason: e.Reason, Field: e.Answer.Field,
+		message: e.Text, isInDoubt: e.InDoubt,
+	}
+	var cause *struct{ Participant, Word, Text string }
+	if json.Unmarshal(e.Answer.Cause, &cause) == nil && cause != nil {
+		refused.Participant, refused.Word, refused.hasCause = cause.Participant, cause.Word, true
+		refused.Reason = cmp.Or(cause.Text, refused.Reason)
+	}
+	return refused
 }
 
 func refusedf(format string, args ...any) *RefusedError {

@@ -2,9 +2,9 @@ package triumvir
 
 import (
 	"context"
-	"sync"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 type goroutine struct {
@@ -29,7 +29,7 @@ func (t *Transaction) Go(ctx context.Context, work func(ctx context.Context) err
 		return
 	}
 	go func() {
-		err := errInterrupted
+		err := tasks.ErrInterrupted
 		defer close(g.done)
 		defer func() {
 			t.stop(err)
@@ -37,7 +37,7 @@ func (t *Transaction) Go(ctx context.Context, work func(ctx context.Context) err
 			defer t.mu.Unlock()
 			t.leave(what, err)
 		}()
-		defer catch(&err)
+		defer tasks.Catch(&err)
 		err = work(ctx)
 	}()
 }
@@ -65,12 +65,4 @@ func (t *Transaction) wait() error {
 		}
 		<-all[ended].done
 	}
-}
-
-func spawn(group *sync.WaitGroup, f func()) {
-	group.Add(1)
-	go func() {
-		defer group.Done()
-		f()
-	}()
 }

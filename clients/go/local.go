@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 // The rules are in docs/internals/local-steps.md.
@@ -37,10 +38,10 @@ func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
 }
 
 // decideLocal is [Transaction.decide] for a local step. Its transaction ends as committed only if its own commit is durable.
-func (r *run) decideLocal(ctx context.Context, store *store) error {
+func (r *stepRun) decideLocal(ctx context.Context, store *store) error {
 	t := r.t
 	// The marker is also read after the end of the attempt, and that can show what the attempt has done.
-	bounded, cancel := context.WithTimeout(ctx, t.stepTimeout+branch.CleanUp)
+	bounded, cancel := context.WithTimeout(ctx, r.Timeout()+branch.CleanUp)
 	defer cancel()
 	marker, err := r.settle(bounded, store)
 	if t.currentPhase() == open {
@@ -61,29 +62,29 @@ func (r *run) decideLocal(ctx context.Context, store *store) error {
 }
 
 // report commits what the marker holds, whatever this attempt has chosen.
-func (r *run) report(ctx context.Context, marker *branch.Marker) error {
+func (r *stepRun) report(ctx context.Context, marker *branch.Marker) error {
 	held, err := readMarker(marker.Value)
 	if err != nil {
 		return futile{fmt.Errorf("triumvir: %s: the marker %s in triumvir_step cannot be used: %w", r.t.localAt, marker.ID, err)}
 	}
-	if err := r.claimed.allows("the choice in the marker"); err != nil && held.isMade() {
+	if err := r.allows("the choice in the marker"); err != nil && held.isMade() {
 		return err
 	}
-	r.t.stepResult, r.t.choice = held.Result, held.choice
+	r.result, r.choice = held.Result, held.choice
 	_, err = r.client.commit(ctx, r.t)
 	return err
 }
 
 // settle returns the marker of the step, whichever attempt has written it. Its error is a refusal only if that needs no
 // marker.
-func (r *run) settle(ctx context.Context, store *store) (_ *branch.Marker, err error) {
-	t, local := r.t, r.claimed.Local
+func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, err error) {
+	t, local := r.t, r.Local
 	if t.localDatabase, err = store.Open(ctx); err != nil {
 		return nil, err
 	}
-	marker := &branch.Marker{ID: r.claimed.Key, Kind: r.kind, AtMillis: local.AtMillis, Saga: r.claimed.Saga, Step: r.claimed.Step}
-	if r.claimed.Failures > 0 {
-		if found, err := store.Read(ctx, r.kind, marker.ID); found != nil || err != nil {
+	marker := &branch.Marker{ID: r.Key, Kind: r.Kind, AtMillis: local.AtMillis, Saga: r.Saga, Step: r.Step}
+	if r.Failures > 0 {
+		if found, err := store.Read(ctx, r.Kind, marker.ID); found != nil || err != nil {
 			return found, err
 		}
 	}
@@ -93,7 +94,7 @@ func (r *run) settle(ctx context.Context, store *store) (_ *branch.Marker, err e
 		return r.commitLocal(ctx, store, marker)
 	}
 	if t.refuses(err) && local.RefusalUndoes {
-		marker.IsRefusal, marker.Value = true, reasonOf(err)
+		marker.IsRefusal, marker.Value = true, worker.Summary(err)
 		if err = store.Write(ctx, marker); err == nil {
 			return marker, nil
 		}
@@ -115,7 +116,7 @@ func (s *store) readAfter(ctx context.Context, marker *branch.Marker, err error)
 }
 
 // workLocal calls the function. It rolls back unless that succeeds.
-func (r *run) workLocal(ctx context.Context) error {
+func (r *stepRun) workLocal(ctx context.Context) error {
 	defer func() {
 		if r.t.currentPhase() == open {
 			r.t.end(ctx, aborted, nil)
@@ -125,10 +126,10 @@ func (r *run) workLocal(ctx context.Context) error {
 }
 
 // commitLocal commits the function's work with the marker. It returns the marker that counts.
-func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Marker) (_ *branch.Marker, err error) {
+func (r *stepRun) commitLocal(ctx context.Context, store *store, marker *branch.Marker) (_ *branch.Marker, err error) {
 	t, end := r.t, unknown
 	defer func() { t.end(ctx, end, nil) }()
-	marker.Value = t.markerValue()
+	marker.Value = r.markerValue()
 	if shared := t.branches[t.localAt]; shared != nil {
 		err = shared.CommitWith(ctx, marker)
 	} else {
@@ -148,21 +149,21 @@ func (r *run) commitLocal(ctx context.Context, store *store, marker *branch.Mark
 }
 
 // sweep deletes the expired markers in the background, if that is due.
-func (r *run) sweep(store *store) {
+func (r *stepRun) sweep(store *store) {
 	last := store.swept.Load()
 	if r.t.localDatabase == nil || last != nil && time.Since(*last) < sweepEvery || store.isSweeping.Swap(true) {
 		return
 	}
-	now, before := time.Now(), r.claimed.Local.ExpiredBeforeMillis
+	now, before := time.Now(), r.Local.ExpiredBeforeMillis
 	store.swept.Store(&now)
-	spawn(&r.background, func() {
+	r.Go(func(running context.Context) {
 		defer store.isSweeping.Store(false)
-		for hasMore := true; hasMore && r.running.Err() == nil; time.Sleep(sweepPause) {
-			ctx, cancel := context.WithTimeout(r.running, time.Minute)
+		for hasMore := true; hasMore && running.Err() == nil; time.Sleep(sweepPause) {
+			ctx, cancel := context.WithTimeout(running, time.Minute)
 			var err error
-			hasMore, err = store.Sweep(ctx, r.kind, before)
-			if cancel(); err != nil && r.running.Err() == nil {
-				r.client.log().WarnContext(ctx, "triumvir: expired markers cannot be deleted", "database", store.Name, "error", err)
+			hasMore, err = store.Sweep(ctx, r.Kind, before)
+			if cancel(); err != nil && running.Err() == nil {
+				r.client.link.Log().WarnContext(ctx, "triumvir: expired markers cannot be deleted", "database", store.Name, "error", err)
 			}
 		}
 	})

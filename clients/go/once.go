@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 // How long the holder of a message may stay prepared. It may be only slow, so each abort quadruples the next wait for
@@ -31,15 +32,15 @@ func Once(consumer, id string) BlockOption {
 	}
 }
 
-// claim makes the block the holder of its message. Other deliveries wait for the holder. One that stays prepared has
+// takeMessage makes the block the holder of its message. Other deliveries wait for the holder. One that stays prepared has
 // probably died, and is aborted. That is always safe: the cluster aborts nothing that is committed.
-func (t *Transaction) claim(ctx context.Context, b *branch.Branch) error {
+func (t *Transaction) takeMessage(ctx context.Context, b *branch.Branch) error {
 	if b.Message == nil {
 		return nil
 	}
 	c, due := t.client, map[string]time.Time{}
-	until, pause := time.Now().Add(c.config.Patience), backoff{most: time.Second / 4}
-	for ; ctx.Err() == nil; pause.wait(ctx) {
+	until, pause := time.Now().Add(c.link.Patience), tasks.Backoff{Most: time.Second / 4}
+	for ; ctx.Err() == nil; pause.Wait(ctx) {
 		isTaken, err := b.Take(ctx)
 		if errors.Is(err, ErrAlreadyDone) {
 			return t.change("Once", func() error { t.alreadyDone = err; return err })
@@ -73,7 +74,7 @@ func (t *Transaction) claim(ctx context.Context, b *branch.Branch) error {
 func (c *Client) evict(ctx context.Context, b *branch.Branch, holder string) bool {
 	outcome, err := c.abort(ctx, holder, []string{b.Participant}, abortPatience, nil)
 	if outcome == Aborted {
-		c.log().WarnContext(ctx, "triumvir: aborted a transaction that stayed prepared", "id", holder, "message", b.Message.ID)
+		c.link.Log().WarnContext(ctx, "triumvir: aborted a transaction that stayed prepared", "id", holder, "message", b.Message.ID)
 		c.aborts.add(*b.Message, 1)
 	}
 	return err == nil

@@ -6,10 +6,12 @@ import (
 	"database/sql"
 	"maps"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
 )
 
 const (
@@ -18,8 +20,6 @@ const (
 
 	insertRow = "INSERT INTO triumvir_outbox (at, part) "
 )
-
-var brokerPattern = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
 
 // An Execer is the transaction in which an [Outbox] writes: a [sql.Tx], that of sqlx, or a result of [Wrap] with the
 // context of a transaction. For bun, pass tx.Tx, for GORM tx.Statement.ConnPool, and for pgx triumvirpgx.Execer(tx).
@@ -40,13 +40,13 @@ type Outbox struct {
 
 // Publish writes one row with 1 to 1,000 messages, and at most 2 MiB, for the broker with this participant's name.
 func (o Outbox) Publish(ctx context.Context, tx Execer, participant string, messages ...Message) error {
-	if !brokerPattern.MatchString(participant) {
+	if !namePattern.MatchString(participant) {
 		return refusedf("the name of a broker has 1 to 40 lowercase letters, digits and hyphens: %.80q", participant)
 	}
 	if len(messages) == 0 || len(messages) > messagesMax {
 		return refusedf("a row of the outbox has 1 to %d messages, not %d", messagesMax, len(messages))
 	}
-	list, err := exact{}.encode(o.traced(ctx, messages))
+	list, err := jsontext.Exact{}.Encode(o.traced(ctx, messages))
 	if err != nil {
 		return refusedf("%s: a message cannot be written: %v", participant, err)
 	}
@@ -62,7 +62,7 @@ func (o Outbox) Start(ctx context.Context, tx Execer, kind, key string, input an
 	if err = cmp.Or(checkSaga(kind, key), err); err != nil {
 		return err
 	}
-	return o.insert(ctx, tx, "saga."+kind, fields{"start": mustEncode(fields{"key": mustEncode(key), "input": encoded})})
+	return o.insert(ctx, tx, "saga."+kind, fields{"start": jsontext.Must(fields{"key": jsontext.Must(key), "input": encoded})})
 }
 
 // Signal is [Outbox.Send] without an ID.
@@ -92,12 +92,12 @@ func (o Outbox) insertSignal(ctx context.Context, tx Execer, kind, key string, s
 	if err := checkSaga(kind, key); err != nil {
 		return err
 	}
-	signal["key"] = mustEncode(key)
-	return o.insert(ctx, tx, "saga."+kind, fields{"signal": mustEncode(signal)})
+	signal["key"] = jsontext.Must(key)
+	return o.insert(ctx, tx, "saga."+kind, fields{"signal": jsontext.Must(signal)})
 }
 
 func (o Outbox) insert(ctx context.Context, tx Execer, at string, part fields) error {
-	text, values := mustEncode(part), "VALUES ($1, $2)"
+	text, values := jsontext.Must(part), "VALUES ($1, $2)"
 	if len(text) > partMax {
 		return refusedf("a row of the outbox has %d bytes, and may have %d", len(text), partMax)
 	}
@@ -136,7 +136,7 @@ func isPool(tx Execer) bool {
 
 // traced does not change the application's messages.
 func (o Outbox) traced(ctx context.Context, messages []Message) []Message {
-	trace := traceOf(ctx, o.Trace)
+	trace := cluster.TraceOf(ctx, o.Trace)
 	if trace["traceparent"] == "" {
 		return messages
 	}

@@ -9,12 +9,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/jsontext"
 	"triumvir.dev/triumvir/internal/sqltext"
 )
 
@@ -37,11 +35,11 @@ func Operations(operations ...Operation) Part { return Part{"operations": operat
 func Prepared() Part { return Part{"prepared": true} }
 
 // fields is an encoded part.
-type fields map[string]json.RawMessage
+type fields = jsontext.Fields
 
 var (
 	preparedFields = fields{"prepared": json.RawMessage("true")}
-	promptFields   = fields{"prepared": mustEncode([]string{branch.Prompt})}
+	promptFields   = fields{"prepared": jsontext.Must([]string{branch.Prompt})}
 )
 
 // The fields to which a second Add appends.
@@ -79,7 +77,7 @@ func (p Part) encode() (encoded fields, err error) {
 	}
 	encoded = fields{}
 	for name, value := range p {
-		if encoded[name], err = (exact{}).encode(value); err != nil {
+		if encoded[name], err = (jsontext.Exact{}).Encode(value); err != nil {
 			return nil, fmt.Errorf("%q cannot hold its value exactly: %w", name, err)
 		}
 		if slices.Contains(lists, name) && !isList(encoded[name]) {
@@ -108,16 +106,16 @@ func (t *Transaction) document() []byte {
 	}{Parts: []fields{}, FirstAttempt: t.firstAttempt}
 	for _, name := range slices.Sorted(maps.Keys(t.parts)) {
 		part := maps.Clone(t.parts[name])
-		part["at"] = mustEncode(name)
+		part["at"] = jsontext.Must(name)
 		body.Parts = append(body.Parts, part)
 	}
-	if t.stepResult != nil {
-		body.Step = &report{Result: t.stepResult, choice: t.choice}
+	if r := t.attempt; r != nil {
+		body.Step = &report{Result: r.result, choice: r.choice, Next: r.NextClaim()}
+	} else if len(body.Parts) == 0 {
+		// Only a request with a step commits without parts.
+		body.Step = &report{}
 	}
-	if t.attempt.hasLease() {
-		body.Step.Next = t.attempt.nextClaim()
-	}
-	return mustEncode(body)
+	return jsontext.Must(body)
 }
 
 // A Message is published if and only if its transaction commits.
@@ -153,18 +151,14 @@ func (m Message) MarshalJSON() ([]byte, error) {
 	if m.Partition != nil {
 		message["partition"] = m.Partition
 	}
-	return exact{}.encode(message)
+	return jsontext.Exact{}.Encode(message)
 }
 
 func textOrHex(value string) any {
-	if isText(value) {
+	if jsontext.IsText(value) {
 		return value
 	}
 	return inHex([]byte(value))
-}
-
-func isText(value string) bool {
-	return utf8.ValidString(value) && !strings.ContainsFunc(value, unicode.IsControl)
 }
 
 func inHex(value []byte) any { return map[string]string{"hex": hex.EncodeToString(value)} }
@@ -184,7 +178,7 @@ func (o Operation) MarshalJSON() ([]byte, error) {
 			}
 		}
 	}
-	return exact{}.encode(operation)
+	return jsontext.Exact{}.Encode(operation)
 }
 
 // A Statement is SQL for a database's adapter.
@@ -219,7 +213,7 @@ func (s Statement) MarshalJSON() ([]byte, error) {
 	if s.ExpectRows != nil {
 		statement["expect_rows"] = s.ExpectRows
 	}
-	return exact{}.encode(statement)
+	return jsontext.Exact{}.Encode(statement)
 }
 
 func sqlValue(param any) (any, error) {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"triumvir.dev/triumvir/internal/jsontext"
 )
 
 const (
@@ -185,7 +187,7 @@ func (p Plan) declare(drivers map[string]Driver) (body claimBody, steps map[stri
 	switch {
 	case len(p.Steps) == 0 || p.Concurrency < 0 || p.Version < 0:
 		return body, nil, refusedf("a plan has Steps, and no negative Concurrency or Version")
-	case len(p.Worker) > workerMax || !isText(p.Worker):
+	case len(p.Worker) > workerMax || !jsontext.IsText(p.Worker):
 		return body, nil, refusedf("the plan's Worker has up to %d bytes of UTF-8 without control characters", workerMax)
 	case p.Lease != 0 && (p.Lease < leaseMin || p.Lease > timeoutMax):
 		return body, nil, refusedf("the plan's Lease is from %v to %v, not %v", leaseMin, timeoutMax, p.Lease)
@@ -221,7 +223,7 @@ func (p Plan) declare(drivers map[string]Driver) (body claimBody, steps map[stri
 
 func processName() string {
 	host, _ := os.Hostname() // The id alone is a name, too.
-	if !isText(host) {
+	if !jsontext.IsText(host) {
 		host = ""
 	}
 	name := []rune(fmt.Sprint(host, ":", os.Getpid()))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 // Transactions that enter two databases in opposite orders can each hold the connection that the other needs. Those
@@ -104,7 +105,7 @@ func (t *Transaction) openSpares(ctx context.Context) func() {
 	var spares sync.WaitGroup
 	for _, shared := range t.branches {
 		if open := shared.Spare(); open != nil {
-			spawn(&spares, func() { open(ctx) })
+			tasks.Spawn(&spares, func() { open(ctx) })
 		}
 	}
 	return func() {

@@ -3,20 +3,11 @@ package triumvir
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
-)
 
-const (
-	beatEvery = time.Second
-	// For how long a heartbeat can hold its function up.
-	beatTimeout = 5 * time.Second
-	// For how long the last one can hold the abort up.
-	flushTimeout = 2 * time.Second
+	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 // A later is the error of [Later], and the field of an abort.
@@ -47,7 +38,7 @@ func LaterWith(after time.Duration, progress any) error {
 }
 
 func isLater(err error) bool {
-	return isOnly(err, func(err error) bool { _, is := err.(*later); return is })
+	return worker.IsOnly(err, func(err error) bool { _, is := err.(*later); return is })
 }
 
 func encodeProgress(progress any) (json.RawMessage, error) {
@@ -60,10 +51,10 @@ func encodeProgress(progress any) (json.RawMessage, error) {
 // Progress decodes what an earlier attempt at this visit has left with [Attempt.Heartbeat] or [LaterWith]. If there is
 // nothing, into stays as it is.
 func (a *Attempt) Progress(into any) error {
-	if a.claim.Progress == nil {
+	if a.assigned.Progress == nil {
 		return nil
 	}
-	return decode(a.claim.Progress, into)
+	return jsontext.Decode(a.assigned.Progress, into)
 }
 
 // Heartbeat gives a [Call] its whole Timeout again, and stores its progress unless that is nil. At most one is sent in
@@ -81,147 +72,10 @@ func (a *Attempt) Heartbeat(ctx context.Context, progress any) error {
 	case err != nil:
 		err = futile{err}
 	default:
-		err = a.claim.allows("Heartbeat")
+		err = a.attempt.allows("Heartbeat")
 	}
 	if err != nil {
 		return a.change("Heartbeat", func() error { return err })
 	}
-	if encoded != nil {
-		r.pulse.unsent.Store(&encoded)
-	}
-	if r.pulse.Err() == nil && r.pulse.takeTurn() {
-		err = r.beat(ctx)
-	}
-	switch {
-	case r.pulse.Err() != nil:
-		return context.Cause(r.pulse)
-	case err != nil:
-		return err
-	case r.running.Err() != nil && r.pulse.cancellation() == nil:
-		r.isHandedBack.Store(true)
-		return fmt.Errorf("%w, because its worker is stopping", ErrCancelled)
-	}
-	return r.pulse.cancellation()
-}
-
-func (r *run) heartbeat(progress *json.RawMessage) *exchange {
-	body := fields{"attempt": mustEncode(r.claimed.ID)}
-	if progress != nil {
-		body["progress"] = *progress
-	}
-	return &exchange{call: callRenew, path: "/v1/claims/" + r.kind + "/heartbeat", body: mustEncode(body), patience: renewTimeout}
-}
-
-// flush sends the progress of a heartbeat that was dropped. Its answer does not change how the attempt ends.
-func (r *run) flush(ctx context.Context) {
-	if r == nil || r.pulse == nil || errors.Is(context.Cause(r.pulse), ErrLost) {
-		return
-	}
-	if progress := r.pulse.unsent.Load(); progress != nil {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
-		defer cancel()
-		_ = r.client.fetch(bounded, r.heartbeat(progress), &struct{}{})
-	}
-}
-
-func (r *run) beat(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, beatTimeout)
-	defer cancel()
-	var answer struct {
-		TimeoutMillis int64 `json:"timeout_millis"`
-		Lost          bool
-		Cancelled     *string
-	}
-	sent, progress := time.Now(), r.pulse.unsent.Load()
-	err := r.client.fetch(bounded, r.heartbeat(progress), &answer)
-	if err == nil {
-		r.pulse.unsent.CompareAndSwap(progress, nil)
-	}
-	r.pulse.endTurn(sent, time.Duration(answer.TimeoutMillis)*time.Millisecond, answer.Cancelled)
-	switch {
-	case errors.Is(err, ErrRefused) && !isDenied(err): // The renewal of the lease logs that one.
-		return err
-	case err != nil:
-		r.log(ctx, slog.LevelDebug, "triumvir: a heartbeat has failed", "error", err)
-	case answer.Lost:
-		r.cancel(ErrLost)
-	}
-	return ctx.Err()
-}
-
-// A pulse is the context of a call. It is like one of [context.WithTimeout], but heartbeats move its end.
-type pulse struct {
-	context.Context
-	// With a channel of its own, the contexts below it take their error from Err.
-	done  chan struct{}
-	timer *time.Timer
-	every time.Duration
-	// The latest progress, until the cluster has answered a heartbeat with it.
-	unsent atomic.Pointer[json.RawMessage]
-
-	mu        sync.Mutex
-	deadline  time.Time // until the first heartbeat
-	due       time.Time // of the next heartbeat
-	isSending bool
-	cancelled error
-}
-
-// newPulse ends ctx with cancel. The caller stops its timer.
-func newPulse(ctx context.Context, cancel context.CancelCauseFunc, timeout time.Duration) *pulse {
-	p := &pulse{Context: ctx, done: make(chan struct{}), every: min(beatEvery, timeout/4), deadline: time.Now().Add(timeout)}
-	p.timer = time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
-	context.AfterFunc(ctx, func() { close(p.done) })
-	return p
-}
-
-func (p *pulse) Done() <-chan struct{} { return p.done }
-
-func (p *pulse) Err() error {
-	if p.Context.Err() == nil {
-		return nil
-	}
-	if <-p.done; context.Cause(p.Context) == context.DeadlineExceeded {
-		return context.DeadlineExceeded
-	}
-	return context.Canceled
-}
-
-func (p *pulse) Deadline() (time.Time, bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.deadline, !p.deadline.IsZero()
-}
-
-// takeTurn reports whether a heartbeat is to be sent now.
-func (p *pulse) takeTurn() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.isSending || time.Now().Before(p.due) {
-		return false
-	}
-	p.isSending, p.deadline = true, time.Time{}
-	return true
-}
-
-// endTurn gets no timeout if the heartbeat was not accepted.
-func (p *pulse) endTurn(sent time.Time, timeout time.Duration, cancelled *string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.isSending, p.due = false, time.Now().Add(p.every)
-	if timeout > 0 && p.timer.Stop() {
-		p.timer.Reset(time.Until(sent.Add(timeout)))
-	}
-	if cancelled != nil {
-		p.cancelled = fmt.Errorf("%w, because the saga is to be undone: %s", ErrCancelled, *cancelled)
-	}
-}
-
-// cancellation returns an error if a heartbeat has learnt that the saga is to be undone. Only calls have a pulse.
-func (p *pulse) cancellation() error {
-	if p == nil {
-		return nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.cancelled
+	return public(r.Heartbeat(ctx, encoded))
 }

@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
 )
 
-const (
-	// Before the work begins, nothing is locked, so the application can be told soon.
-	beginPatience = 10 * time.Second
-	// Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
-	abortPatience = 3 * time.Second
-)
+// Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
+const abortPatience = 3 * time.Second
 
 // An Outcome is how a transaction has ended.
 type Outcome string
@@ -30,46 +28,30 @@ const (
 // Abort aborts a transaction unless it is committed, and returns which it is. The named participants release their
 // locks at once.
 func (c *Client) Abort(ctx context.Context, id string, participants ...string) (Outcome, error) {
-	return c.abort(ctx, id, participants, c.config.Patience, nil)
+	return c.abort(ctx, id, participants, c.link.Patience, nil)
 }
 
 func (c *Client) abort(
 	ctx context.Context, id string, participants []string, patience time.Duration, more fields,
 ) (Outcome, error) {
-	id, err := checkedID(id)
+	id, err := publicly(cluster.CheckedID(id))
 	if err != nil {
 		return "", err
 	}
-	body := naming(participants)
-	for name, value := range more {
-		body[name] = value
-	}
+	body := cluster.Naming(participants)
+	maps.Copy(body, more)
 	path := "/v1/transactions/" + id + "/abort"
-	a, err := c.send(ctx, &exchange{call: callAbort, path: path, txn: id, body: mustEncode(body), patience: patience})
+	a, err := publicly(c.link.Send(ctx, &cluster.Exchange{Call: cluster.CallAbort, Path: path, Txn: id, Body: jsontext.Must(body), Patience: patience}))
 	if err != nil {
 		return "", err
 	}
-	if outcome, ok := map[int]Outcome{200: Aborted, 409: Committed, 410: Expired}[a.status]; ok {
+	if outcome, ok := map[int]Outcome{200: Aborted, 409: Committed, 410: Expired}[a.Status]; ok {
 		return outcome, nil
 	}
-	if a.mayBeApplied() {
-		return "", &UnknownError{ID: id, Answer: a.body, message: a.explain()}
+	if a.MayBeApplied() {
+		return "", &UnknownError{ID: id, Answer: a.Body, ClusterReason: a.Reason, message: a.Explain()}
 	}
-	return "", a.refusal()
-}
-
-func naming(participants []string) map[string]any {
-	return map[string]any{"participants": append([]string{}, participants...)}
-}
-
-// newID asks the cluster if no connection is open, so that no work begins in vain.
-func (c *Client) newID(ctx context.Context) (string, error) {
-	own := c.transport()
-	if clock := c.clock.Load(); clock.isFresh() && own != nil && own.isConnected(c.replicas.current()) {
-		return clock.newID(), ctx.Err()
-	}
-	begun, err := c.begin(ctx)
-	return begun.ID, err
+	return "", refusalOf(a.Refusal())
 }
 
 // database returns what the cluster has said about a database. It refuses other participants, and those that are down.
@@ -96,11 +78,11 @@ type described struct {
 type describer struct{ *Client }
 
 func (c describer) Describe(ctx context.Context, participant string) (*branch.Database, error) {
-	begun, err := c.begin(ctx, participant)
-	if err != nil {
-		return nil, err
+	var all []*branch.Database
+	if _, err := c.link.Begin(ctx, &all, participant); err != nil {
+		return nil, public(err)
 	}
-	for _, known := range begun.Participants {
+	for _, known := range all {
 		if known != nil && (known.Kind == "postgres" || known.Kind == "mariadb") {
 			c.databases.Store(participant, described{known, time.Now()})
 			return known, nil
@@ -109,76 +91,52 @@ func (c describer) Describe(ctx context.Context, participant string) (*branch.Da
 	return nil, refusedf("%s cannot use your own transaction: use Add", participant)
 }
 
-type beginning struct {
-	ID, Cluster  string
-	Participants []*branch.Database
-}
-
-func (c *Client) begin(ctx context.Context, participants ...string) (begun beginning, err error) {
-	body, patience := mustEncode(naming(participants)), min(c.config.Patience, beginPatience)
-	a, err := c.send(ctx, &exchange{call: callBegin, path: "/v1/transactions", body: body, patience: patience})
-	switch {
-	case err != nil:
-		return begun, err
-	case a.Code == codeDown:
-		return begun, &UnavailableError{participants, a.explain()}
-	case a.status != 200:
-		return begun, a.refusal()
-	}
-	if err = json.Unmarshal(a.body, &begun); err != nil {
-		return begun, err
-	}
-	if begun.ID, err = checkedID(begun.ID); err == nil {
-		c.clock.Store(clockOf(begun.ID))
-		c.cluster.Store(&begun.Cluster)
-	}
-	return begun, err
-}
-
 // commit commits all parts of a sealed transaction, or none. It returns their results.
 func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, error) {
-	if len(t.parts) == 0 && t.stepResult == nil {
+	if len(t.parts) == 0 && t.attempt == nil && !t.isBound {
 		return nil, nil
 	}
-	e := &exchange{
-		call: callCommit, path: "/v1/transactions/" + t.id + "/commit", txn: t.id, body: t.document(),
-		patience: c.config.Patience, holdsLocks: len(t.preparedParts()) > 0,
+	e := &cluster.Exchange{
+		Call: cluster.CallCommit, Path: "/v1/transactions/" + t.id + "/commit", Txn: t.id, Body: t.document(),
+		Patience: c.link.Patience, HoldsLocks: len(t.preparedParts()) > 0,
 	}
-	a, err := c.send(ctx, e)
-	if err == nil && a.Code == codeDown {
+	a, err := publicly(c.link.Send(ctx, e))
+	if err == nil && a.Code == cluster.CodeDown {
 		c.databases.Clear()
 		outcome := Aborted
-		if e.inDoubt {
+		if e.InDoubt {
 			// An earlier request may still be on its way.
 			if outcome, err = c.Abort(ctx, t.id, t.preparedParts()...); as[*UnknownError](err) != nil {
 				return nil, err
 			} else if err != nil {
-				return nil, e.unlessInDoubt(err)
+				return nil, public(e.UnlessInDoubt(err))
 			}
 		}
 		if outcome == Aborted {
-			return nil, &UnavailableError{slices.Sorted(maps.Keys(t.parts)), a.explain()}
+			return nil, &UnavailableError{slices.Sorted(maps.Keys(t.parts)), a.Reason, a.Explain()}
 		}
-		e.holdsLocks = false
-		a, err = c.send(ctx, e)
+		e.HoldsLocks = false
+		a, err = publicly(c.link.Send(ctx, e))
 	}
 	if err != nil {
 		return nil, err
 	}
-	if a.status < 300 {
-		t.attempt.follow(ctx, a.Next)
+	if a.Status < 300 {
+		if t.attempt != nil {
+			t.attempt.Follow(ctx, a.Next)
+		}
 		return a.Results, nil
 	}
-	if a.status != 409 {
-		c.clock.Store(nil) // The id may be the reason.
-		if e.inDoubt {
-			return nil, &UnknownError{ID: t.id, Answer: a.body, message: a.explain()}
+	if a.Status != 409 {
+		c.link.ForgetClock() // The id may be the reason.
+		if e.InDoubt {
+			return nil, &UnknownError{ID: t.id, Answer: a.Body, ClusterReason: a.Reason, message: a.Explain()}
 		}
 	}
-	if a.Code == codeMalformed && (t.isCall || t.localAt != "") {
-		return nil, malformed(a.Detail)
+	if a.Code == cluster.CodeMalformed && (t.isCall || t.localAt != "") {
+		return nil, tookEffect{refusedf("the cluster refuses the commit request as malformed: %.200s", a.Detail)}
 	}
-	refused := a.refusal()
+	refused := refusalOf(a.Refusal())
 	refused.isConflict = a.Retry == "new-transaction"
 	return nil, refused
 }

@@ -5,77 +5,71 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"time"
+
+	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/tasks"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
-// A run is a worker's work on one attempt. Only the goroutine of its slot changes it.
-type run struct {
-	*worker
-	claimed claim
-	step    declaration
-	t       *Transaction
-	// The context of the application's code ends with the attempt, or when that is lost. The commit may take longer.
-	limited     context.Context
-	cancel      context.CancelCauseFunc
-	pulse       *pulse // that context, if the step is a call
-	childInputs int    // their bytes. It has the transaction's lock
-	next        *run   // which the answer to its commit has brought
-	nextText    string // of the claim in that commit
+// How long a claim waits. A worker that stops awaits the answer: a lost attempt would hold its saga for a while.
+const claimWait = time.Second
 
-	isHandedBack atomic.Bool // once a heartbeat has told the call that its worker is stopping
+// Work runs steps, through any outage, error or panic. When ctx ends, it waits for the running steps, and returns nil.
+// It does not wait for a function that outlasts its attempt.
+//
+// It returns [ErrRefused] if the plan is wrong, or if the cluster never accepts the worker.
+func (s *Saga) Work(ctx context.Context, plan Plan) error {
+	body, steps, err := plan.declare(s.client.drivers)
+	if err = cmp.Or(checkWord("a saga's kind", s.kind), err); err != nil {
+		return err
+	}
+	p := &program{client: s.client, steps: steps, stores: s.storesOf(steps)}
+	w := &worker.Worker{
+		Link: s.client.link, Kind: s.kind, Slots: cmp.Or(plan.Concurrency, 8), ClaimWait: claimWait,
+		Lease: time.Duration(body.LeaseMillis) * time.Millisecond, Body: jsontext.Must(body), Perform: p.perform,
+	}
+	if body.Worker, body.LeaseMillis = "", 0; !body.needsLevelNine() {
+		w.OlderBody = jsontext.Must(body)
+	}
+	return public(w.Work(Independent(ctx)))
 }
 
-// accept returns nil if there is no attempt. Otherwise its lease is renewed from now on.
-func (w *worker) accept(ctx context.Context, claimed claim) *run {
-	if claimed.ID == "" {
-		return nil
-	}
-	claimed.NowMillis = cmp.Or(claimed.NowMillis, time.Now().UnixMilli())
-	t := w.client.newTransaction(ctx, claimed.ID, claimed.ID)
-	r := &run{worker: w, claimed: claimed, step: w.steps[claimed.Step], t: t, nextText: randomText()}
-	t.attempt, t.stepTimeout, t.mayBeBound = r, time.Duration(claimed.TimeoutMillis)*time.Millisecond, true
+// A program is what all attempts of one worker share.
+type program struct {
+	client *Client
+	steps  map[string]declaration
+	stores map[string]*store // by database
+}
+
+// A stepRun joins an attempt of a worker with the code of its step, and with its transaction.
+type stepRun struct {
+	*worker.Run
+	*program
+	step   declaration
+	t      *Transaction
+	result json.RawMessage
+
+	// These have the transaction's lock.
+	choice      choice // the marker of a local step replaces it
+	childInputs int    // their bytes
+}
+
+func (p *program) perform(ctx context.Context, attempt *worker.Run) {
+	t := p.client.newTransaction(ctx, attempt.ID, attempt.ID)
+	r := &stepRun{Run: attempt, program: p, step: p.steps[attempt.Step], t: t}
+	t.attempt, t.mayBeBound = r, true
 	t.isCall, t.localAt = r.step.Kind == "call", r.step.database
-	t.isPrompt = claimed.Failures == 0 // An earlier attempt may have been too slow for that.
-	r.limited, r.cancel = context.WithCancelCause(context.WithValue(ctx, contextKey{}, t))
-	if r.hasLease() {
-		w.leases.add(claimed.ID, r.cancel)
-	}
-	return r
-}
-
-// hasLease also says that the cluster knows the fields next, fatal and traceback.
-func (r *run) hasLease() bool { return r != nil && r.claimed.LeaseMillis > 0 }
-
-// follow takes the next attempt from the answer to a commit.
-func (r *run) follow(ctx context.Context, next json.RawMessage) {
-	var claimed claim
-	if r.hasLease() && json.Unmarshal(next, &claimed) == nil {
-		claimed.ID, _ = checkedID(claimed.ID) // Without one, the cluster hands the step out again.
-		r.next = r.accept(ctx, claimed)
-	}
-}
-
-func (r *run) perform(ctx context.Context) {
-	defer r.cancel(nil)
-	if r.t.isCall {
-		r.pulse = newPulse(r.limited, r.cancel, r.t.stepTimeout)
-		r.limited = r.pulse
-		defer r.pulse.timer.Stop()
-	} else {
-		var cancel context.CancelFunc
-		r.limited, cancel = context.WithTimeout(r.limited, r.t.stepTimeout)
-		defer cancel()
-	}
+	t.isPrompt = r.Failures == 0 // An earlier attempt may have been too slow for that.
+	defer r.Limit(t.isCall)()
 	err := r.decide(ctx)
-	r.leases.remove(r.claimed.ID)
+	r.EndLease()
 	if r.t.currentPhase() == committed && len(r.t.hooks) > 0 {
-		limited, cancel := context.WithTimeout(ctx, r.t.stepTimeout)
+		limited, cancel := context.WithTimeout(ctx, r.Timeout())
 		defer cancel()
-		err = errors.Join(err, r.watch(limited, func() (err error) {
-			defer catch(&err)
+		err = errors.Join(err, r.Watch(limited, func() (err error) {
+			defer tasks.Catch(&err)
 			r.t.callHooks(ctx)
 			return nil
 		}))
@@ -86,53 +80,49 @@ func (r *run) perform(ctx context.Context) {
 		} else if isLater(err) {
 			level = slog.LevelDebug
 		}
-		r.log(ctx, level, "triumvir: an attempt has ended with an error", "error", err)
+		r.Log(ctx, level, "triumvir: an attempt has ended with an error", "error", err)
 	}
 }
 
-func (r *run) decide(ctx context.Context) (err error) {
-	defer catch(&err) // of a driver
-	if store := r.stores[r.t.localAt]; store != nil && r.claimed.Local != nil {
+func (r *stepRun) decide(ctx context.Context) (err error) {
+	defer tasks.Catch(&err) // of a driver
+	if store := r.stores[r.t.localAt]; store != nil && r.Local != nil {
 		return r.decideLocal(ctx, store)
 	}
 	return r.t.decide(ctx, r.work)
 }
 
-func (r *run) log(ctx context.Context, level slog.Level, message string, more ...any) {
-	about := []any{"saga", r.claimed.Saga, "step", r.claimed.Step, "undo", r.claimed.Undo, "id", r.claimed.ID}
-	r.client.log().Log(ctx, level, message, append(about, more...)...)
-}
-
 // work is the [Work] of the attempt's transaction.
-func (r *run) work(_ context.Context, t *Transaction) error {
-	if count := r.hung.countOf(r.claimed.Key); count >= hungPerKey {
-		return fmt.Errorf("triumvir: the function is not called, because %d earlier runs of it for this saga still hang", count)
+func (r *stepRun) work(_ context.Context, t *Transaction) error {
+	if err := r.CheckHung(); err != nil {
+		return err
 	}
 	var result json.RawMessage
-	err := r.watch(r.limited, func() (err error) {
+	err := r.Watch(r.Limited, func() (err error) {
 		// The goroutines of Go may hang, too.
 		defer func() { t.stop(err); err = t.wait() }()
-		defer catch(&err)
-		err = errInterrupted
+		defer tasks.Catch(&err)
+		err = tasks.ErrInterrupted
 		result, err = r.callStep()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	t.stepResult = result
-	return t.checkChoice()
+	r.result = result
+	return r.checkChoice()
 }
 
-func (r *run) callStep() (_ json.RawMessage, err error) {
+func (r *stepRun) callStep() (_ json.RawMessage, err error) {
 	var result any
-	if attempt := (&Attempt{r.t, r.claimed}); r.claimed.Undo {
-		err = r.step.code.Undo(r.limited, attempt)
+	ctx := context.WithValue(r.Limited, contextKey{}, r.t)
+	if attempt := (&Attempt{r.t, r.Assignment}); r.Undo {
+		err = r.step.code.Undo(ctx, attempt)
 	} else {
-		result, err = r.step.code.Do(r.limited, attempt)
+		result, err = r.step.code.Do(ctx, attempt)
 	}
 	if isLater(err) {
-		return nil, cmp.Or(r.claimed.allows("Later"), err)
+		return nil, cmp.Or(r.allows("Later"), err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -144,7 +134,7 @@ func (r *run) callStep() (_ json.RawMessage, err error) {
 }
 
 // room returns how many bytes the result may have. A saga's input and the latest results share their limit.
-func (r *run) room() int {
+func (r *stepRun) room() int {
 	const null = "null" // It does not count.
 	left := dataMax
 	count := func(value json.RawMessage) {
@@ -152,9 +142,9 @@ func (r *run) room() int {
 			left -= len(value)
 		}
 	}
-	count(r.claimed.Input)
-	for step, result := range r.claimed.Results {
-		if step != r.claimed.Step {
+	count(r.Input)
+	for step, result := range r.Results {
+		if step != r.Step {
 			count(result)
 		}
 	}

@@ -9,14 +9,18 @@ import (
 	"math"
 	"net/url"
 	"regexp"
-	"strings"
 	"time"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/released"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 const (
 	keyMax  = 200
 	dataMax = 16 << 10
-	// How long one request waits for a saga's end. With the replica's own 10 seconds, it is below answerTimeout.
+	// How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
 	endWait = 4 * time.Second
 )
 
@@ -44,7 +48,7 @@ func (s *Saga) Handle(key string) *SagaHandle {
 }
 
 func checkSaga(kind, key string) error {
-	if key == "" || key == "." || key == ".." || len(key) > keyMax || !isText(key) {
+	if key == "" || key == "." || key == ".." || len(key) > keyMax || !jsontext.IsText(key) {
 		return refusedf("a saga's key has 1 to %d bytes of UTF-8 without control characters, and is not . or ..: %.80q", keyMax, key)
 	}
 	return checkWord("a saga's kind", kind)
@@ -71,7 +75,7 @@ func (s *Saga) Start(ctx context.Context, key string, input any) (*SagaHandle, e
 	if err != nil {
 		return h, err
 	}
-	return h, h.change(ctx, "PUT", "", mustEncode(fields{"input": encoded}), &struct{}{})
+	return h, h.change(ctx, "PUT", "", jsontext.Must(fields{"input": encoded}), &struct{}{})
 }
 
 // A start waits for the commit of its transaction.
@@ -85,11 +89,11 @@ func (t *Transaction) tellSagas(ctx context.Context) error {
 	for _, start := range t.starts {
 		t.mayBeBound = true
 		var saga struct{ Transaction string }
-		if err := t.bind(ctx, start.saga, "PUT", "", fields{"input": start.input, "transaction": mustEncode(t.id)}, &saga); err != nil {
+		if err := t.bind(ctx, start.saga, "PUT", "", fields{"input": start.input, "transaction": jsontext.Must(t.id)}, &saga); err != nil {
 			return err
 		}
 		if saga.Transaction == t.id {
-			t.needCommit()
+			t.isBound = true
 		}
 	}
 	return t.sendSignals(ctx)
@@ -97,42 +101,35 @@ func (t *Transaction) tellSagas(ctx context.Context) error {
 
 // bind sends a change that holds only if the transaction commits.
 func (t *Transaction) bind(ctx context.Context, saga *SagaHandle, method, below string, body fields, into any) error {
-	err := saga.change(ctx, method, below, mustEncode(body), into)
+	err := saga.change(ctx, method, below, jsontext.Must(body), into)
 	if errors.Is(err, ErrUnknown) {
 		return cmp.Or[error](ctx.Err(), &UnavailableError{message: "nothing is committed: a saga's start or signal had no answer"})
 	}
 	return err
 }
 
-// needCommit gives the commit request a step, because only then does it commit without parts.
-func (t *Transaction) needCommit() {
-	if len(t.parts) == 0 && t.stepResult == nil {
-		t.stepResult = mustEncode(nil)
-	}
-}
-
 // Describe returns where the saga is now.
 func (h *SagaHandle) Describe(ctx context.Context) (SagaDescription, error) {
-	return h.describe(ctx, 0, h.client.config.Patience)
+	return h.describe(ctx, 0, h.client.link.Patience)
 }
 
 // Wait returns "done" or "undone". It waits until ctx ends, also through an outage, or while the saga is stuck.
 // Once the cluster has answered, it also outlasts an expired token or a revocation.
 // If an operator ends the saga, it returns "terminated" and [ErrTerminated].
 func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
-	var pause backoff
+	var pause tasks.Backoff
 	for wasAccepted := false; ; wasAccepted = true {
 		saga, err := h.describe(ctx, endWait, math.MaxInt64)
-		if wasAccepted && isDenied(err) {
-			if pause == (backoff{}) {
-				h.client.log().WarnContext(ctx, "triumvir: a wait goes on, and needs new credentials", "error", err)
+		if refused := as[*RefusedError](err); wasAccepted && refused != nil && refused.Code == cluster.CodeDenied {
+			if pause == (tasks.Backoff{}) {
+				h.client.link.Log().WarnContext(ctx, "triumvir: a wait goes on, and needs new credentials", "error", err)
 			}
-			if pause.wait(ctx); ctx.Err() != nil {
+			if pause.Wait(ctx); ctx.Err() != nil {
 				return "", fmt.Errorf("%w, after: %v", ctx.Err(), err)
 			}
 			continue
 		}
-		pause = backoff{}
+		pause = tasks.Backoff{}
 		if saga.State == "terminated" {
 			err = ErrTerminated
 		}
@@ -145,8 +142,8 @@ func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
 // Cancel undoes the saga, unless the running attempt takes it past its pivot. After the pivot, it is refused.
 func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err error) {
 	if err = h.err; err == nil {
-		e := &exchange{call: callChange, method: "POST", path: h.path + "/cancel", body: []byte("{}"),
-			patience: h.client.config.Patience, isCancel: true}
+		e := &cluster.Exchange{Call: cluster.CallChange, Method: "POST", Path: h.path + "/cancel", Body: []byte("{}"),
+			Patience: h.client.link.Patience, IsCancel: true}
 		err = h.client.fetch(ctx, e, &saga)
 	}
 	return saga, err
@@ -154,9 +151,9 @@ func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err erro
 
 func (h *SagaHandle) describe(ctx context.Context, wait, patience time.Duration) (saga SagaDescription, err error) {
 	if err = h.err; err == nil {
-		e := &exchange{call: callDescribe, method: "GET", path: h.path, patience: patience, wait: wait}
+		e := &cluster.Exchange{Call: cluster.CallDescribe, Method: "GET", Path: h.path, Patience: patience, Wait: wait}
 		if wait > 0 {
-			e.path += "?wait=" + wait.String()
+			e.Path += "?wait=" + wait.String()
 		}
 		err = h.client.fetch(ctx, e, &saga)
 	}
@@ -167,29 +164,8 @@ func (h *SagaHandle) change(ctx context.Context, method, below string, body []by
 	if h.err != nil {
 		return h.err
 	}
-	e := &exchange{call: callChange, method: method, path: h.path + below, body: body, patience: h.client.config.Patience}
+	e := &cluster.Exchange{Call: cluster.CallChange, Method: method, Path: h.path + below, Body: body, Patience: h.client.link.Patience}
 	return h.client.fetch(ctx, e, into)
-}
-
-func (c *Client) fetch(ctx context.Context, e *exchange, into any) error {
-	a, err := c.send(ctx, e)
-	if err != nil {
-		return err
-	}
-	if isDenial(a.status) {
-		// It says nothing about an earlier request.
-		return e.unlessInDoubt(a.refusal())
-	}
-	if a.status != 200 {
-		refused := a.refusal()
-		refused.isInDoubt = e.inDoubt
-		if a.Code == codeMalformed && strings.HasSuffix(a.Detail, " does not exist") {
-			// The replica is older than this path.
-			refused.message += ". This call " + needsLevelNine
-		}
-		return refused
-	}
-	return json.Unmarshal(a.body, into)
 }
 
 func checkWord(what, text string) error {
@@ -201,9 +177,9 @@ func checkWord(what, text string) error {
 
 // encodeData returns the JSON of an input, a result or a signal.
 func encodeData(what string, value any, most int) (json.RawMessage, error) {
-	text, err := exact{allowsBytes: true}.encode(value)
+	text, err := jsontext.Exact{AllowsBytes: true}.Encode(value)
 	if err == nil {
-		err = checkData(text)
+		err = jsontext.CheckData(text)
 	}
 	if err != nil {
 		return nil, refusedf("%s is no JSON value: %v", what, err)
@@ -212,4 +188,12 @@ func encodeData(what string, value any, most int) (json.RawMessage, error) {
 		return nil, refusedf("%s has %d bytes, and may have %d: store it elsewhere, and pass its id", what, len(text), most)
 	}
 	return text, nil
+}
+
+func (c *Client) fetch(ctx context.Context, e *cluster.Exchange, into any) error {
+	err := c.link.Fetch(ctx, e, into)
+	if saga, ok := into.(*SagaDescription); ok && released.SaysTookEffect(saga.Stuck) {
+		saga.TookEffect = true
+	}
+	return public(err)
 }

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
 )
 
 // A Schedule starts one saga for each time of a cron expression. Its key is NAME@TIME.
@@ -30,11 +33,11 @@ func (s *Saga) Schedule(ctx context.Context, schedule Schedule) error {
 	if err = cmp.Or(checkWord("a schedule's name", schedule.Name), err); err != nil {
 		return err
 	}
-	body := fields{"cron": mustEncode(schedule.Cron), "input": input}
+	body := fields{"cron": jsontext.Must(schedule.Cron), "input": input}
 	if schedule.Zone != "" {
-		body["zone"] = mustEncode(schedule.Zone)
+		body["zone"] = jsontext.Must(schedule.Zone)
 	}
-	_, err = s.atSchedules(ctx, &exchange{call: callChange, method: "PUT", path: "/" + schedule.Name, body: mustEncode(body)})
+	_, err = s.atSchedules(ctx, &cluster.Exchange{Call: cluster.CallChange, Method: "PUT", Path: "/" + schedule.Name, Body: jsontext.Must(body)})
 	return err
 }
 
@@ -42,22 +45,22 @@ func (s *Saga) Schedule(ctx context.Context, schedule Schedule) error {
 func (s *Saga) Unschedule(ctx context.Context, name string) error {
 	err := checkWord("a schedule's name", name)
 	if err == nil {
-		_, err = s.atSchedules(ctx, &exchange{call: callChange, method: "DELETE", path: "/" + name})
+		_, err = s.atSchedules(ctx, &cluster.Exchange{Call: cluster.CallChange, Method: "DELETE", Path: "/" + name})
 	}
 	return err
 }
 
 // Schedules returns the schedules of this kind.
 func (s *Saga) Schedules(ctx context.Context) ([]ScheduleDescription, error) {
-	return s.atSchedules(ctx, &exchange{call: callDescribe, method: "GET"})
+	return s.atSchedules(ctx, &cluster.Exchange{Call: cluster.CallDescribe, Method: "GET"})
 }
 
 // atSchedules gets a path below that of the kind.
-func (s *Saga) atSchedules(ctx context.Context, e *exchange) ([]ScheduleDescription, error) {
+func (s *Saga) atSchedules(ctx context.Context, e *cluster.Exchange) ([]ScheduleDescription, error) {
 	if err := checkWord("a saga's kind", s.kind); err != nil {
 		return nil, err
 	}
-	e.path, e.patience = "/v1/schedules/"+s.kind+e.path, s.client.config.Patience
+	e.Path, e.Patience = "/v1/schedules/"+s.kind+e.Path, s.client.link.Patience
 	var answer struct{ Schedules []ScheduleDescription }
 	err := s.client.fetch(ctx, e, &answer)
 	return answer.Schedules, err

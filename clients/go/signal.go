@@ -6,6 +6,9 @@ import (
 	"encoding/json"
 	"net/url"
 	"slices"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
 )
 
 // With these codes, the cluster says that a saga does not take a signal.
@@ -23,12 +26,12 @@ type Signal struct {
 // encode returns the fields name and value, and id if it has one.
 func (s Signal) encode() (fields, error) {
 	value, err := encodeData("the signal", s.Value, dataMax)
-	if len(s.ID) > keyMax || !isText(s.ID) {
+	if len(s.ID) > keyMax || !jsontext.IsText(s.ID) {
 		err = refusedf("a signal's ID has up to %d bytes of UTF-8 without control characters: %.80q", keyMax, s.ID)
 	}
-	encoded := fields{"name": mustEncode(s.Name), "value": value}
+	encoded := fields{"name": jsontext.Must(s.Name), "value": value}
 	if s.ID != "" {
-		encoded["id"] = mustEncode(s.ID)
+		encoded["id"] = jsontext.Must(s.ID)
 	}
 	return encoded, cmp.Or(checkWord("a signal's name", s.Name), err)
 }
@@ -37,12 +40,12 @@ func (s Signal) encode() (fields, error) {
 func (s Signal) encodeWithStart(input any) (fields, error) {
 	encoded, err := s.encode()
 	start, failure := encodeData("the input", input, dataMax)
-	encoded["start"] = mustEncode(map[string]json.RawMessage{"input": start})
+	encoded["start"] = jsontext.Must(map[string]json.RawMessage{"input": start})
 	return encoded, cmp.Or(err, failure)
 }
 
 func (s Signal) withID() Signal {
-	s.ID = cmp.Or(s.ID, randomText())
+	s.ID = cmp.Or(s.ID, cluster.RandomID())
 	return s
 }
 
@@ -70,7 +73,7 @@ func (s *Saga) SignalOrStart(ctx context.Context, key string, signal Signal, inp
 	if err != nil {
 		return h, err
 	}
-	return h, h.change(ctx, "POST", "/signals", mustEncode(encoded), &struct{}{})
+	return h, h.change(ctx, "POST", "/signals", jsontext.Must(encoded), &struct{}{})
 }
 
 // Signal sends a signal if and only if the transaction commits. A [Local] step needs an [Outbox] for that.
@@ -132,17 +135,17 @@ func (t *Transaction) sendSignals(ctx context.Context) error {
 		if err := t.sendSignal(ctx, signal); err != nil {
 			return err
 		}
-		t.needCommit()
+		t.isBound = true
 	}
 	return nil
 }
 
 func (t *Transaction) sendSignal(ctx context.Context, signal boundSignal) error {
-	if isOther, err := signal.saga.client.isApartFrom(ctx, t.client); err != nil {
+	if isOther, err := publicly(signal.saga.client.link.IsApartFrom(ctx, t.client.link)); err != nil {
 		return err
 	} else if isOther {
 		return mistakef("a transaction cannot signal a saga of another cluster")
 	}
-	signal.body["transaction"] = mustEncode(t.id)
+	signal.body["transaction"] = jsontext.Must(t.id)
 	return t.bind(ctx, signal.saga, "POST", "/signals", signal.body, &struct{}{})
 }

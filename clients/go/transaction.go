@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/tasks"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 type phase int
@@ -25,11 +27,6 @@ const (
 	handedOver // to the service that commits
 )
 
-var (
-	errEnded       = branch.ErrEnded
-	errInterrupted = errors.New("a panic or runtime.Goexit")
-)
-
 // A Transaction is one attempt at some [Work]. It is safe for concurrent use. If a statement, a block, Add or OnCommit
 // fails, nothing is committed, even if that error is ignored.
 type Transaction struct {
@@ -37,8 +34,7 @@ type Transaction struct {
 	id, firstAttempt string
 	outer            *Transaction     // in the context of its caller
 	isForeign        bool             // whether another service commits it
-	attempt          *run             // if it is one at a step of a saga
-	stepTimeout      time.Duration    // of that attempt
+	attempt          *stepRun         // if it is one at a step of a saga
 	localAt          string           // the database, if that step is local
 	localDatabase    *branch.Database // what is known about it, if the step has a marker
 	isCall           bool             // whether that step is a call
@@ -47,17 +43,18 @@ type Transaction struct {
 	ended            chan struct{}
 
 	// Only the goroutine that commits uses these.
-	stepResult json.RawMessage
+	isBound    bool // whether a saga waits for its outcome, so that it needs a commit request even without parts
 	mayBeBound bool // whether a saga may wait for its outcome
 
 	mu          sync.Mutex
 	phase       phase
-	failure     error    // why it cannot commit any more
-	running     []string // the blocks and nested calls that have not ended
-	alreadyDone error    // what its own Once has found
-	leak        error    // why work may have been committed outside of it
-	wasLost     bool     // whether a database connection has failed
-	ranDry      bool     // whether it has stopped waiting for a pool
+	failure     error           // why it cannot commit any more
+	running     []string        // the blocks and nested calls that have not ended
+	openBlocks  map[string]bool // the participants at which a block of At runs
+	alreadyDone error           // what its own Once has found
+	leak        error           // why work may have been committed outside of it
+	wasLost     bool            // whether a database connection has failed
+	ranDry      bool            // whether it has stopped waiting for a pool
 	results     json.RawMessage
 	goroutines  []goroutine // of Go
 	firstError  error       // of the work or of those
@@ -67,9 +64,8 @@ type Transaction struct {
 	prepared  []string // where this process has prepared work, or has tried to
 	starts    []start
 	signals   []boundSignal
-	choice    choice // of a step. The marker of a local one replaces it
 	hooks     []func()
-	additions int                       // counts the changes of the six above
+	additions int                       // counts the changes of the five above, and of the choice of its step
 	once      *branch.Branch            // the block with Once
 	drivers   map[string]Driver         // those of its client, and of nested calls
 	branches  map[string]*branch.Shared // in the registered databases
@@ -81,7 +77,7 @@ func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *T
 	return &Transaction{
 		client: c, id: id, firstAttempt: firstAttempt, outer: innermost(ctx),
 		ended: make(chan struct{}), parts: map[string]fields{}, drivers: c.drivers, branches: map[string]*branch.Shared{},
-		demands: map[string]*demand{},
+		demands: map[string]*demand{}, openBlocks: map[string]bool{},
 	}
 }
 
@@ -112,7 +108,7 @@ func (t *Transaction) Result(participant string, into any) error {
 	if json.Unmarshal(all, &results) != nil || results[participant] == nil {
 		return fmt.Errorf("triumvir: no answer to a commit has brought a result of %q", participant)
 	}
-	return decode(results[participant], into)
+	return jsontext.Decode(results[participant], into)
 }
 
 func (t *Transaction) currentPhase() phase {
@@ -128,9 +124,9 @@ func (t *Transaction) change(what string, f func() error) error {
 	if t.phase != open {
 		if t.phase != aborted {
 			// A goroutine that nobody waits for has nobody to tell.
-			t.client.log().Error("triumvir: work came too late for its transaction", "id", t.id, "work", what)
+			t.client.link.Log().Error("triumvir: work came too late for its transaction", "id", t.id, "work", what)
 		}
-		return errEnded
+		return branch.ErrEnded
 	}
 	err := f()
 	t.doom(what, err)
@@ -185,15 +181,15 @@ func (t *Transaction) during(what string, f func() error) (err error) {
 		defer t.mu.Unlock()
 		t.leave(what, err)
 	}()
-	err = errInterrupted
+	err = tasks.ErrInterrupted
 	return f()
 }
 
 // do calls work, and seals the transaction if all of it has succeeded.
 func (t *Transaction) do(ctx context.Context, work Work) error {
-	defer t.stop(errInterrupted)
+	defer t.stop(tasks.ErrInterrupted)
 	err := work(context.WithValue(ctx, contextKey{}, t), t)
-	if t.stop(err); as[*hang](err) != nil {
+	if t.stop(err); as[*worker.Hang](err) != nil {
 		return err
 	}
 	if err := t.wait(); err != nil {
@@ -253,7 +249,7 @@ func (t *Transaction) mayRetry(err error) bool {
 	if leak != nil || errors.Is(err, ErrUnknown) || errors.Is(err, ErrAlreadyDone) {
 		return false
 	}
-	retryOn := t.client.config.RetryOn
+	retryOn := t.client.retryOn
 	isTransient := branch.Transient(err, wasLost)
 	for _, shared := range t.branches {
 		isTransient = isTransient && !shared.IsNowait(err)

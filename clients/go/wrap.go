@@ -9,6 +9,9 @@ import (
 	"triumvir.dev/triumvir/internal/sqlproxy"
 )
 
+// The connections of a wrapper cost nothing while they are idle.
+const wrappersIdleMax = 256
+
 // Wrap returns a database that finds the transaction in the context of each call. Register it in [Config].Databases,
 // and give it to your code, or to sqlx, bun, ent, sqlc or GORM.
 //
@@ -20,7 +23,7 @@ import (
 // wrapper closes pool.
 func Wrap(pool *sql.DB) *sql.DB {
 	db := sql.OpenDB(&wrapper{pool})
-	db.SetMaxIdleConns(idleMax)
+	db.SetMaxIdleConns(wrappersIdleMax)
 	return db
 }
 

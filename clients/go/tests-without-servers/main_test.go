@@ -38,6 +38,3 @@ func inBothWorldsOnce(t *testing.T, test func(*testing.T, world)) {
 		test(t, world{&shop{fake.Client, t}, limited(t), fake})
 	})
 }
-
-// askOneReplica does nothing, because the fake has no replicas.
-func (world) askOneReplica() {}

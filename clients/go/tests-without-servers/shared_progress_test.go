@@ -51,8 +51,6 @@ func TestAHeartbeatOutlastsTheTimeout(t *testing.T) {
 
 func TestTheProgressOfADroppedHeartbeatSurvives(t *testing.T) {
 	inBothWorldsOnce(t, func(t *testing.T, w world) {
-		// A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
-		w.askOneReplica()
 		var seen diary
 		ends := map[int]error{0: errOutOfStock, 5: triumvir.Later(0), 10: triumvir.LaterWith(0, 20)}
 		video := w.kind(triumvir.Call{Name: "encode", Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {

@@ -32,16 +32,6 @@ func inBothWorldsOnce(t *testing.T, test func(*testing.T, world)) {
 	inBothWorlds(t, test)
 }
 
-// askOneReplica replaces the client of the cluster by one that knows only one replica.
-func (w world) askOneReplica() {
-	if w.fake == nil {
-		config := w.config()
-		config.Replicas = cluster.Replicas[:1]
-		w.Close()
-		w.Client = must(triumvir.New(config))
-	}
-}
-
 func TestALoopIsUndoneInReverse(t *testing.T) {
 	inBothWorlds(t, func(t *testing.T, w world) {
 		var done, undone diary
@@ -184,6 +174,9 @@ func TestMistakesOfAStep(t *testing.T) {
 	})
 }
 
+// belowLevelNine hides the fields that such a replica lacks.
+var belowLevelNine = strings.NewReplacer(`"visit":`, `"other":`, `"feature_level":`, `"another":`).Replace
+
 func TestPathsNeedFeatureLevelNine(t *testing.T) {
 	onlyWithPostgres(t)
 	t.Parallel()
@@ -194,7 +187,7 @@ func TestPathsNeedFeatureLevelNine(t *testing.T) {
 		}
 		p.RequestURI = strings.Replace(p.RequestURI, "/schedules/", "/unknown/", 1)
 		status, body := p.forward()
-		return status, strings.ReplaceAll(body, `"visit":`, `"other":`)
+		return status, belowLevelNine(body)
 	})
 	uses := map[string]func(*Attempt) error{
 		"GoTo":       func(a *Attempt) error { return a.GoTo("a") },

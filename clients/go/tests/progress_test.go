@@ -62,9 +62,32 @@ func TestAMalformedCommitRequestIsFatalIfItsStepHasTakenEffect(t *testing.T) {
 		p.body = []byte(strings.ReplaceAll(string(p.body), `"result":7`, fmt.Sprintf(`"result":{"%s":1,"%[1]s":2}`, key)))
 		return p.forward()
 	})
-	stuck := func(step triumvir.AnyStep) string { return w.failure(w.start(w.kind(step), "1")).Stuck }
-	contains(t, stuck(local(returning(7, nil))), `duplicate key.*\. The step itself has taken effect$`)
-	equal(t, stuck(triumvir.Step{Name: "place", Do: returning(7, nil)}), "")
+	failed := func(step triumvir.AnyStep) triumvir.SagaDescription { return w.failure(w.start(w.kind(step), "1")) }
+	stuck, retried := failed(local(returning(7, nil))), failed(triumvir.Step{Name: "place", Do: returning(7, nil)})
+	contains(t, stuck.Stuck, "duplicate key")
+	equal(t, []any{stuck.TookEffect, retried.TookEffect, retried.Stuck}, []any{true, false, ""})
+}
+
+func TestADelayedHeartbeatDoesNotBringItsProgressBack(t *testing.T) {
+	onlyWithPostgres(t)
+	t.Parallel()
+	var first atomic.Pointer[passage]
+	ctx, video := workingWith(t, throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		if p.call == "heartbeat" {
+			first.CompareAndSwap(nil, &p)
+		} else if p.call == "abort" {
+			// A copy of the first heartbeat arrives after the last one.
+			status, _ := first.Load().forward()
+			equal(t, status, 200)
+		}
+		return p.forward()
+	}), triumvir.Call{Name: "encode", Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {
+		if a.Failures() > 0 {
+			return progressOf(a), nil
+		}
+		return nil, cmp.Or(a.Heartbeat(ctx, 1), a.Heartbeat(ctx, 2), errOutOfStock)
+	}})
+	equal(t, string(reaches(t, must(video.Start(ctx, "1", nil)), "done").Results["encode"]), "2")
 }
 
 func TestHeartbeatsThatAreNotAccepted(t *testing.T) {

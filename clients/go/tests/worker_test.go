@@ -213,7 +213,8 @@ func TestOlderReplicas(t *testing.T) {
 				return 400, `{"retry": "no", "title": "Malformed", "detail": "unknown field ` + field + `", "next": "Repair it"}`
 			}
 		}
-		return p.forward()
+		status, body := p.forward()
+		return status, belowLevelNine(body)
 	})
 	ctx, order := limited(t), older.Saga(newKind())
 	work(t, order, triumvir.Plan{Concurrency: 1, Steps: steps(call("a"), triumvir.Call{Name: "b", Do: func(_ Context, a *Attempt) (any, error) {

@@ -3,7 +3,6 @@ package branch
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,7 +84,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 			return err
 		case isFresh:
 			advice := "Check its URL"
-			if strings.Contains(found, "no table triumvir_branch") {
+			if b.Kind == "mariadb" {
 				advice += ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
 			}
 			return fmt.Errorf("%w: the connection for %s leads to another database than the cluster's %[2]s: it has "+

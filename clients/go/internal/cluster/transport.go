@@ -1,4 +1,4 @@
-package triumvir
+package cluster
 
 import (
 	"bytes"
@@ -104,7 +104,7 @@ func (t *transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	// Only a replica says "not-applied". A gateway may have forwarded the request that it refuses.
-	var a answer
+	var a Answer
 	fresh := t.since(time.Now())
 	if fresh.pool == used.pool && fresh.token == used.token || json.Unmarshal(body, &a) != nil || a.Applied != "not-applied" {
 		response.Body = io.NopCloser(bytes.NewReader(body))
@@ -179,6 +179,6 @@ func (c *counted) Close() error {
 }
 
 func isDialError(err error) bool {
-	failure := as[*net.OpError](err)
-	return failure != nil && failure.Op == "dial"
+	var failure *net.OpError
+	return errors.As(err, &failure) && failure.Op == "dial"
 }

@@ -1,4 +1,4 @@
-package triumvir
+package cluster
 
 import (
 	"bytes"

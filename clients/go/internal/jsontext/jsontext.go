@@ -1,4 +1,5 @@
-package triumvir
+// Package jsontext encodes values so that they arrive exactly.
+package jsontext
 
 import (
 	"bytes"
@@ -9,6 +10,8 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -20,8 +23,8 @@ func encode(value any) (json.RawMessage, error) {
 	return bytes.TrimSpace(text.Bytes()), err
 }
 
-// mustEncode is for the package's own values.
-func mustEncode(value any) json.RawMessage {
+// Must is for the package's own values.
+func Must(value any) json.RawMessage {
 	text, err := encode(value)
 	if err != nil {
 		panic(err)
@@ -29,8 +32,8 @@ func mustEncode(value any) json.RawMessage {
 	return text
 }
 
-// decode keeps numbers exact: where into has no type for one, it is a [json.Number].
-func decode(text json.RawMessage, into any) error {
+// Decode keeps numbers exact: where into has no type for one, it is a [json.Number].
+func Decode(text json.RawMessage, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	return decoder.Decode(into)
@@ -41,8 +44,8 @@ const depthMax = 32
 // It matches each escape of a string. Only half of a surrogate pair fills the group.
 var escapePattern = regexp.MustCompile(`(?i)\\(?:ud[89ab]..\\ud[c-f]..|(ud[89a-f])|.)`)
 
-// checkData refuses the JSON that the cluster would refuse as a value of a saga.
-func checkData(text json.RawMessage) error {
+// CheckData refuses the JSON that the cluster would refuse as a value of a saga.
+func CheckData(text json.RawMessage) error {
 	if !utf8.Valid(text) {
 		return errors.New("it is not UTF-8")
 	}
@@ -82,11 +85,11 @@ func checkShape(decoder *json.Decoder, depth int) error {
 }
 
 // An exact encoder refuses what encoding/json would change silently.
-type exact struct {
-	allowsBytes bool // as base64, where Go decodes them again
+type Exact struct {
+	AllowsBytes bool // as base64, where Go decodes them again
 }
 
-func (e exact) encode(value any) (json.RawMessage, error) {
+func (e Exact) Encode(value any) (json.RawMessage, error) {
 	// First, because it refuses cycles.
 	text, err := encode(value)
 	if err != nil {
@@ -95,7 +98,7 @@ func (e exact) encode(value any) (json.RawMessage, error) {
 	return text, e.check(reflect.ValueOf(value))
 }
 
-func (e exact) check(value reflect.Value) (err error) {
+func (e Exact) check(value reflect.Value) (err error) {
 	if !value.IsValid() || encodesItself(value.Type()) || value.CanAddr() && encodesItself(value.Addr().Type()) {
 		return nil
 	}
@@ -107,7 +110,7 @@ func (e exact) check(value reflect.Value) (err error) {
 	case reflect.Pointer, reflect.Interface:
 		return e.check(value.Elem())
 	case reflect.Slice, reflect.Array, reflect.Map:
-		if value.Kind() == reflect.Slice && value.Type().Elem() == reflect.TypeFor[byte]() && value.Len() > 0 && !e.allowsBytes {
+		if value.Kind() == reflect.Slice && value.Type().Elem() == reflect.TypeFor[byte]() && value.Len() > 0 && !e.AllowsBytes {
 			return errors.New("JSON has no bytes: encode them as text, or use json.RawMessage")
 		}
 		for key, item := range value.Seq2() {
@@ -119,7 +122,7 @@ func (e exact) check(value reflect.Value) (err error) {
 	return err
 }
 
-func (e exact) checkStruct(value reflect.Value) (err error) {
+func (e Exact) checkStruct(value reflect.Value) (err error) {
 	isHidden := value.NumField() > 0
 	for _, field := range reflect.VisibleFields(value.Type()) {
 		isHidden = isHidden && !field.IsExported()
@@ -137,4 +140,12 @@ func (e exact) checkStruct(value reflect.Value) (err error) {
 
 func encodesItself(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+// Fields is an object whose values are encoded already.
+type Fields map[string]json.RawMessage
+
+// IsText reports whether the value is UTF-8 without control characters.
+func IsText(value string) bool {
+	return utf8.ValidString(value) && !strings.ContainsFunc(value, unicode.IsControl)
 }

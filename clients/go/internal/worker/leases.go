@@ -1,4 +1,4 @@
-package triumvir
+package worker
 
 import (
 	"context"
@@ -7,6 +7,10 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 const (
@@ -66,7 +70,7 @@ func (l *leases) lose(id string) {
 }
 
 // renew runs until ctx ends. No request waits for an earlier one.
-func (l *leases) renew(ctx context.Context, s *Saga, every time.Duration) {
+func (l *leases) renew(ctx context.Context, w *Worker, every time.Duration) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	ticker := time.NewTicker(every)
@@ -78,7 +82,7 @@ func (l *leases) renew(ctx context.Context, s *Saga, every time.Duration) {
 		case <-ticker.C:
 		}
 		for ids := range slices.Chunk(l.due(every*4/5), renewedMax) {
-			spawn(&requests, func() { l.send(ctx, s, ids) })
+			tasks.Spawn(&requests, func() { l.send(ctx, w, ids) })
 		}
 	}
 }
@@ -87,21 +91,21 @@ func (l *leases) renew(ctx context.Context, s *Saga, every time.Duration) {
 func (l *leases) levelOf(err error) slog.Level {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !isDenied(err) || time.Since(l.warned) < warnEvery {
+	if !cluster.IsDenied(err) || time.Since(l.warned) < warnEvery {
 		return slog.LevelDebug
 	}
 	l.warned = time.Now()
 	return slog.LevelWarn
 }
 
-func (l *leases) send(ctx context.Context, s *Saga, ids []string) {
+func (l *leases) send(ctx context.Context, w *Worker, ids []string) {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
-	body := mustEncode(map[string]any{"attempts": ids})
+	body := jsontext.Must(map[string]any{"attempts": ids})
 	var answer struct{ Lost []string }
-	e := &exchange{call: callRenew, path: "/v1/claims/" + s.kind + "/renew", body: body, patience: renewTimeout}
-	if err := s.client.fetch(ctx, e, &answer); err != nil {
-		s.client.log().Log(ctx, l.levelOf(err), "triumvir: a renewal has failed", "kind", s.kind, "error", err)
+	e := &cluster.Exchange{Call: cluster.CallRenew, Path: "/v1/claims/" + w.Kind + "/renew", Body: body, Patience: renewTimeout}
+	if err := w.Link.Fetch(ctx, e, &answer); err != nil {
+		w.Link.Log().Log(ctx, l.levelOf(err), "triumvir: a renewal has failed", "kind", w.Kind, "error", err)
 	}
 	for _, id := range answer.Lost {
 		l.lose(id)

@@ -1,4 +1,4 @@
-package triumvir
+package cluster
 
 import (
 	"crypto/rand"
@@ -9,26 +9,15 @@ import (
 	"time"
 )
 
-// Ids and names end up in SQL and in URLs.
-var (
-	idPattern   = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}$`)
-	namePattern = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
-)
+// Ids end up in SQL and in URLs.
+var idPattern = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}$`)
 
-// checkedID returns the id in the cluster's spelling.
-func checkedID(text string) (string, error) {
+// CheckedID returns the id in the cluster's spelling.
+func CheckedID(text string) (string, error) {
 	if id := strings.ToLower(strings.TrimSpace(text)); idPattern.MatchString(id) {
 		return id, nil
 	}
 	return "", refusedf("%.80q is not the id of a transaction, which is a UUID of version 7", text)
-}
-
-func checkName(participant string) error {
-	if !namePattern.MatchString(participant) {
-		return refusedf("%.80q is not the name of a database participant, which has 1 to 40 lowercase letters, "+
-			"digits and hyphens", participant)
-	}
-	return nil
 }
 
 // A clock is the cluster's time, read from an id that it has generated. The clock of this machine may be wrong.
@@ -53,4 +42,12 @@ func (c *clock) newID() string {
 	random[0], random[2] = 0x70|random[0]&0x0f, 0x80|random[2]&0x3f
 	millis := c.millis + time.Since(c.read).Milliseconds()
 	return fmt.Sprintf("%08x-%04x-%x-%x-%x", millis>>16, millis&0xffff, random[:2], random[2:4], random[4:])
+}
+
+// RandomID returns a UUID of version 4.
+func RandomID() string {
+	var random [16]byte
+	rand.Read(random[:])
+	random[6], random[8] = 0x40|random[6]&0x0f, 0x80|random[8]&0x3f
+	return fmt.Sprintf("%x-%x-%x-%x-%x", random[:4], random[4:6], random[6:8], random[8:10], random[10:])
 }

@@ -1,4 +1,4 @@
-package triumvir
+package worker
 
 import (
 	"bytes"
@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"triumvir.dev/triumvir/internal/tasks"
 )
 
 const (
@@ -18,13 +20,13 @@ const (
 	hungPerKey  = 3
 )
 
-// A hang is the error for a function that has outlasted its attempt, and still runs.
-type hang struct {
+// A Hang is the error for a function that has outlasted its attempt, and still runs.
+type Hang struct {
 	cause error
 	stack []byte
 }
 
-func (h *hang) Error() string {
+func (h *Hang) Error() string {
 	return fmt.Sprintf("triumvir: the function still runs after the end of its attempt (%v)\n%s", h.cause, h.stack)
 }
 
@@ -62,11 +64,11 @@ func (h *hung) isFull() bool {
 	return h.total >= h.most
 }
 
-// watch calls the application in a goroutine, which runtime.Goexit can end. It abandons that soon after ctx has ended.
-func (r *run) watch(ctx context.Context, f func() error) error {
+// Watch calls the application in a goroutine, which runtime.Goexit can end. It abandons that soon after ctx has ended.
+func (r *Run) Watch(ctx context.Context, f func() error) error {
 	done, name := make(chan error, 1), make(chan []byte, 1)
 	go func() {
-		err := errInterrupted
+		err := tasks.ErrInterrupted
 		defer func() { done <- err }()
 		name <- goroutineName()
 		err = f()
@@ -81,14 +83,14 @@ func (r *run) watch(ctx context.Context, f func() error) error {
 		return err
 	case <-time.After(hangGrace):
 	}
-	h := &hang{context.Cause(ctx), stackOf(<-name)}
-	r.log(ctx, slog.LevelWarn, "triumvir: a function still runs after the end of its attempt, and is abandoned", "stack", string(h.stack))
-	if r.hung.add(r.claimed.Key, 1) == r.hung.most {
-		r.log(ctx, slog.LevelError, "triumvir: the worker claims nothing until one of its abandoned functions returns", "count", r.hung.most)
+	h := &Hang{context.Cause(ctx), stackOf(<-name)}
+	r.Log(ctx, slog.LevelWarn, "triumvir: a function still runs after the end of its attempt, and is abandoned", "stack", string(h.stack))
+	if r.hung.add(r.Key, 1) == r.hung.most {
+		r.Log(ctx, slog.LevelError, "triumvir: the worker claims nothing until one of its abandoned functions returns", "count", r.hung.most)
 	}
 	go func() {
 		<-done
-		r.hung.add(r.claimed.Key, -1)
+		r.hung.add(r.Key, -1)
 	}()
 	return h
 }
@@ -107,6 +109,14 @@ func stackOf(name []byte) []byte {
 		if bytes.HasPrefix(stack, name) {
 			return bytes.Clone(stack)
 		}
+	}
+	return nil
+}
+
+// CheckHung refuses to call a function whose earlier runs for the same visit hang.
+func (r *Run) CheckHung() error {
+	if count := r.hung.countOf(r.Key); count >= hungPerKey {
+		return fmt.Errorf("triumvir: the function is not called, because %d earlier runs of it for this saga still hang", count)
 	}
 	return nil
 }

@@ -1,0 +1,49 @@
+// Package tasks has what the other packages need to run goroutines and to pause between retries.
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime/debug"
+	"sync"
+	"time"
+)
+
+// ErrInterrupted stands for the result of a function that has not returned.
+var ErrInterrupted = errors.New("a panic or runtime.Goexit")
+
+// Catch turns a panic into an error.
+func Catch(err *error) {
+	if value := recover(); value != nil {
+		*err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+	}
+}
+
+// Spawn calls f in a goroutine for which the group waits.
+func Spawn(group *sync.WaitGroup, f func()) {
+	group.Add(1)
+	go func() {
+		defer group.Done()
+		f()
+	}()
+}
+
+// A Backoff is a pause that doubles, by default up to a second.
+type Backoff struct{ last, Most time.Duration }
+
+// Wait returns early if ctx ends.
+func (b *Backoff) Wait(ctx context.Context) {
+	select {
+	case <-time.After(b.Next()):
+	case <-ctx.Done():
+	}
+}
+
+func (b *Backoff) Next() time.Duration {
+	most := cmp.Or(b.Most, time.Second)
+	b.last = min(max(2*b.last, most/20), most)
+	return b.last - rand.N(b.last/2)
+}

@@ -1,0 +1,113 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/released"
+)
+
+// The feature levels from which a cluster knows what a worker may send.
+const (
+	LevelLeases = 8  // leases, and the fields next, fatal and traceback
+	LevelPaths  = 9  // choices, heartbeats, and the field later
+	LevelFields = 11 // the fields took_effect and number, and the statements for markers
+)
+
+// The root package exports and documents these.
+var (
+	ErrCancelled = errors.New("triumvir: the call must stop")
+	ErrLost      = errors.New("triumvir: the cluster has taken the attempt back")
+)
+
+// An Assignment is an attempt as the cluster hands it out. Without an ID, there was no work.
+type Assignment struct {
+	ID, Saga, Step, Key string
+	StepKey             string `json:"step_key"`
+	Level               int    `json:"feature_level"`
+	Undo                bool
+	GivenUp             bool `json:"given_up"`
+	Failures            int
+	TimeoutMillis       int64 `json:"timeout_millis"`
+	LeaseMillis         int64 `json:"lease_millis"` // older clusters grant none
+	Input               json.RawMessage
+	Results             map[string]json.RawMessage
+	Visit               int   // older clusters count none
+	NowMillis           int64 `json:"now_millis"`
+	Progress            json.RawMessage
+	Parent              string
+	Notice              string
+	Local               *struct {
+		AtMillis            int64 `json:"at_millis"`
+		RefusalUndoes       bool  `json:"refusal_undoes"`
+		Close               *string
+		ExpiredBeforeMillis int64 `json:"expired_before_millis"`
+	}
+}
+
+// A Run is a worker's work on one attempt. Only the goroutine of its slot changes it.
+type Run struct {
+	*Worker
+	Assignment
+	// The context of the application's code ends with the attempt, or when that is lost. The commit may take longer.
+	Limited  context.Context
+	cancel   context.CancelCauseFunc
+	pulse    *pulse // that context, if the step is a call
+	next     *Run   // which the answer to its commit has brought
+	nextText string // of the claim in that commit
+
+	isHandedBack atomic.Bool // once a heartbeat has told the call that its worker is stopping
+}
+
+// accept returns nil if there is no attempt. Otherwise its lease is renewed from now on.
+func (w *Worker) accept(ctx context.Context, claimed Assignment) *Run {
+	if claimed.ID == "" {
+		return nil
+	}
+	claimed.NowMillis = cmp.Or(claimed.NowMillis, time.Now().UnixMilli())
+	claimed.Level = cmp.Or(claimed.Level, released.Level(claimed.LeaseMillis > 0, claimed.Visit > 0))
+	r := &Run{Worker: w, Assignment: claimed, nextText: cluster.RandomID()}
+	r.Limited, r.cancel = context.WithCancelCause(ctx)
+	if r.Level >= LevelLeases {
+		w.leases.add(r.ID, r.cancel)
+	}
+	return r
+}
+
+// Follow takes the next attempt from the answer to a commit.
+func (r *Run) Follow(ctx context.Context, next json.RawMessage) {
+	var claimed Assignment
+	if r.Level >= LevelLeases && json.Unmarshal(next, &claimed) == nil {
+		claimed.ID, _ = cluster.CheckedID(claimed.ID) // Without one, the cluster hands the step out again.
+		r.next = r.accept(ctx, claimed)
+	}
+}
+
+// Timeout returns how long the attempt may take without heartbeats.
+func (r *Run) Timeout() time.Duration { return time.Duration(r.TimeoutMillis) * time.Millisecond }
+
+// Limit makes Limited end at the timeout. The caller calls its result after the attempt.
+func (r *Run) Limit(isCall bool) (stop func()) {
+	if isCall {
+		r.pulse = newPulse(r.Limited, r.cancel, r.Timeout())
+		r.Limited = r.pulse
+		return func() { r.pulse.timer.Stop() }
+	}
+	r.Limited, stop = context.WithTimeout(r.Limited, r.Timeout())
+	return stop
+}
+
+// EndLease stops the renewals.
+func (r *Run) EndLease() { r.leases.remove(r.ID) }
+
+// Log adds the attempt to a message.
+func (r *Run) Log(ctx context.Context, level slog.Level, message string, more ...any) {
+	about := []any{"saga", r.Saga, "step", r.Step, "undo", r.Undo, "id", r.ID}
+	r.Link.Log().Log(ctx, level, message, append(about, more...)...)
+}

@@ -1,0 +1,164 @@
+// Package worker claims attempts at steps, and keeps their leases and heartbeats. It knows nothing of transactions.
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/released"
+	"triumvir.dev/triumvir/internal/tasks"
+)
+
+const (
+	// How often a worker repeats a warning.
+	warnEvery = 30 * time.Second
+	// For how long a worker sends the claims of 634e3262 after a replica has refused today's.
+	olderFor = time.Minute
+)
+
+// A Worker runs the attempts of one kind of sagas.
+type Worker struct {
+	Link      *cluster.Link
+	Kind      string
+	Slots     int
+	Lease     time.Duration
+	ClaimWait time.Duration // for which a replica may hold the answer to a claim back
+	Body      []byte        // of a claim, without its own text
+	OlderBody []byte        // nil if the plan does not suit older replicas
+	Perform   func(context.Context, *Run)
+
+	running    context.Context // ends when it is to stop
+	leases     leases
+	hung       hung
+	background sync.WaitGroup
+
+	mu              sync.Mutex
+	wasAccepted     bool
+	notice          string
+	noticed, warned time.Time
+	metOlder        time.Time
+}
+
+// Work serves the slots until ctx ends, or until the cluster refuses a worker that it has never accepted.
+func (w *Worker) Work(ctx context.Context) error {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	w.running, w.hung.most = running, hungPerSlot*w.Slots
+	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
+	tasks.Spawn(&w.background, func() { w.leases.renew(renewing, w, min(renewEvery, w.Lease/4)) })
+
+	refusals := make([]error, w.Slots)
+	var slots sync.WaitGroup
+	for i := range refusals {
+		tasks.Spawn(&slots, func() {
+			defer stop()
+			refusals[i] = w.serve(context.WithoutCancel(running))
+		})
+	}
+	slots.Wait()
+	stopRenewing()
+	w.background.Wait()
+	return cmp.Or(refusals...)
+}
+
+// Go calls f in a goroutine for which Work waits. Its context ends when the worker is to stop.
+func (w *Worker) Go(f func(context.Context)) { tasks.Spawn(&w.background, func() { f(w.running) }) }
+
+// serve is one slot: it claims and runs one attempt after another.
+func (w *Worker) serve(ctx context.Context) error {
+	var pause tasks.Backoff
+	for text := cluster.RandomID(); w.running.Err() == nil; {
+		if w.hung.isFull() {
+			pause.Wait(w.running)
+			continue
+		}
+		claimed, err := w.claim(ctx, text)
+		if refusal := w.heed(ctx, claimed.Notice, err); refusal != nil {
+			return refusal
+		}
+		if err != nil {
+			pause.Wait(w.running)
+			continue
+		}
+		text, pause = cluster.RandomID(), tasks.Backoff{}
+		for r := w.accept(ctx, claimed); r != nil; r = r.next {
+			w.Perform(ctx, r)
+			r.cancel(nil)
+			// Another copy of its commit request may have got an attempt under that text.
+			text = r.nextText
+		}
+	}
+	return nil
+}
+
+func (w *Worker) claim(ctx context.Context, text string) (claimed Assignment, err error) {
+	path := fmt.Sprint("/v1/claims/", w.Kind, "?wait=", w.ClaimWait)
+	send := func(body []byte) error {
+		// Without patience: between two tries, a worker must see that it is to stop.
+		return w.Link.Fetch(ctx, &cluster.Exchange{Call: cluster.CallClaim, Path: path, Body: body}, &claimed)
+	}
+	w.mu.Lock()
+	isOlder := time.Since(w.metOlder) < olderFor
+	w.mu.Unlock()
+	if !isOlder {
+		err = send(fmt.Appendf(nil, `{"claim":"%s",%s`, text, w.Body[1:]))
+		isOlder = isTooNew(err)
+		if isOlder && w.OlderBody == nil {
+			return claimed, cluster.Advise(err, "A plan with a WaitAny, a Join, a History, AtOnce or PerSecond "+cluster.NeedsLevelNine)
+		}
+		if isOlder {
+			w.mu.Lock()
+			w.metOlder = time.Now()
+			w.mu.Unlock()
+		}
+	}
+	if isOlder {
+		if err = send(w.OlderBody); isTooNew(err) {
+			err = cluster.Advise(err, "A plan with a Version, a Retry or a Local needs newer replicas")
+		}
+	}
+	if err == nil && claimed.ID != "" {
+		claimed.ID, err = cluster.CheckedID(claimed.ID)
+	}
+	return claimed, err
+}
+
+// NextClaim returns the claim for a commit request, or nil.
+func (r *Run) NextClaim() []byte {
+	if r.Level < LevelLeases || r.running.Err() != nil || r.hung.isFull() {
+		return nil
+	}
+	return fmt.Appendf(nil, `{"kind":"%s","claim":"%s",%s`, r.Kind, r.nextText, r.Body[1:])
+}
+
+// heed logs what a claim has brought. It returns err if that ends the worker.
+func (w *Worker) heed(ctx context.Context, notice string, err error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case err != nil && !errors.Is(err, cluster.ErrUnavailable) && !w.wasAccepted:
+		return err
+	case err != nil && time.Since(w.warned) > warnEvery:
+		w.warned = time.Now()
+		w.Link.Log().WarnContext(ctx, "triumvir: a worker retries its claim", "kind", w.Kind, "error", err)
+	case err != nil:
+	case notice == "":
+		w.notice = ""
+	case notice != w.notice && time.Since(w.noticed) > warnEvery:
+		w.notice, w.noticed = notice, time.Now()
+		w.Link.Log().WarnContext(ctx, "triumvir: new sagas do not get this worker's plan", "kind", w.Kind, "notice", notice)
+	}
+	w.wasAccepted = w.wasAccepted || err == nil
+	return nil
+}
+
+// isTooNew reports whether a replica has refused a field or a kind of step that it does not know.
+func isTooNew(err error) bool {
+	reason := cluster.ReasonOf(err)
+	return reason == released.UnknownField || reason == released.UnknownVariant
+}
