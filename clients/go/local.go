@@ -79,7 +79,7 @@ func (r *stepRun) report(ctx context.Context, marker *branch.Marker) error {
 // marker.
 func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, err error) {
 	t, local := r.t, r.Local
-	if t.localDatabase, err = store.Open(ctx); err != nil {
+	if t.localDatabase, err = store.Open(ctx, r.MarkerSQL); err != nil {
 		return nil, err
 	}
 	marker := &branch.Marker{ID: r.Key, Kind: r.Kind, AtMillis: local.AtMillis, Saga: r.Saga, Step: r.Step}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"database/sql"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"os"
@@ -67,7 +68,7 @@ type steppedConn struct {
 
 func (c *steppedConn) Exec(ctx Context, text string) (rows int64, err error) {
 	isMarker := strings.Contains(text, ".triumvir_step (id, kind, ")
-	if isMarker && strings.Contains(text, "sold out") {
+	if isMarker && strings.Contains(text, hex.EncodeToString([]byte("sold out"))) {
 		c.isRefusal = true
 		c.reach("before-refusal")
 	} else if isMarker {

@@ -239,3 +239,34 @@ func TestAHangingLocalStepLosesItsConnection(t *testing.T) {
 	r.isIn(t, "orders")
 	(-r).isNowhere(t)
 }
+
+func TestTheClusterHandsOutTheStatementsForMarkers(t *testing.T) {
+	eachDriver(t, func(t *testing.T, s *shop) {
+		for level, want := range map[string]int{"11": 1, "10": 0} {
+			var asked atomic.Int32
+			ctx, order := workingWith(t, throughGateway(t, s.config(), func(p passage) (int, string) {
+				status, body := p.forward()
+				if p.call == "markers" {
+					asked.Add(1)
+					return status, strings.ReplaceAll(body, "{step}", "'handed-out'")
+				}
+				return status, regexp.MustCompile(`"feature_level":\d+`).ReplaceAllString(body, `"feature_level":`+level)
+			}), local(returning(nil, nil)))
+			for _, key := range []string{"1", "2"} {
+				name := reaches(t, must(order.Start(ctx, key, nil)), "done").Name
+				equal(t, markersOf(name), 1)
+				equal(t, hasRow("orders", "select 1 from triumvir_step where step = 'handed-out' and saga = '"+name+"'"), want == 1)
+			}
+			equal(t, int(asked.Load()), want)
+		}
+	})
+}
+
+func TestAKeyThatIsNotPlainReachesNoStatement(t *testing.T) {
+	w := world{plainShop(t), limited(t), nil}
+	w.Client = throughGateway(t, w.config(), func(p passage) (int, string) {
+		status, body := p.forward()
+		return status, strings.ReplaceAll(body, `"key":"`, `"key":"it's`)
+	})
+	contains(t, w.failure(w.start(w.kind(local(returning(nil, nil))), "1")).Failed[0].Error, `cannot have "it's.* as its \{id\}`)
+}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"strings"
+
+	"triumvir.dev/triumvir/internal/cluster"
 )
 
 // A commit also succeeds, and is visible, if somebody cancels its wait for the synchronous standby server. What a
@@ -24,16 +26,14 @@ func uninterrupted(ctx context.Context) error {
 	return nil
 }
 
-func randomID() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }
-
 // confirm ends the transaction that has seen a marker.
 func (t table) confirm(ctx context.Context, kind string) error {
-	// The name of a kind is plain.
-	id := randomID()
-	insert := fmt.Sprintf(insertMarker+"SELECT '%s', '%s', 0, '-', '-', false, '-'", t.name, id, kind)
-	remove := fmt.Sprintf("DELETE FROM %s WHERE id = '%s'", t.name, id)
-	if t.isPostgres {
-		return commitUnwarned(ctx, t.conn, insert+" WHERE "+postgresDurable+"; "+remove+"; "+commit)
+	write, err := t.fill(values{"kind": kind, "random_id": cluster.RandomID()}, quoted, t.Confirm...)
+	if err != nil {
+		return err
+	}
+	if write = append(write, commit); t.isPostgres {
+		return commitUnwarned(ctx, t.conn, strings.Join(write, "; "))
 	}
 	// With a binary log of statements, InnoDB refuses writes at READ COMMITTED.
 	if err := t.exec(ctx, commit, "START TRANSACTION"); err != nil {
@@ -42,7 +42,7 @@ func (t table) confirm(ctx context.Context, kind string) error {
 	if _, err := t.semiSync.ask(ctx, t.conn); err != nil {
 		return err
 	}
-	return t.semiSync.commit(ctx, t.conn, insert, remove, commit)
+	return t.semiSync.commit(ctx, t.conn, write...)
 }
 
 // confirm gives up the branch that has seen the row of its message. It leaves an empty transaction for rollBack.
@@ -50,7 +50,7 @@ func (p postgres) confirm(ctx context.Context) error {
 	// The user need not have the right to delete. A commit also waits after a write that was rolled back.
 	return commitUnwarned(ctx, p.session(), "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE; "+
 		postgresTimeout+", "+postgresDurable+"; SAVEPOINT triumvir_write; "+
-		"INSERT INTO triumvir_received (consumer, id) VALUES ('', '"+randomID()+"'); ROLLBACK TO triumvir_write; COMMIT AND CHAIN")
+		"INSERT INTO triumvir_received (consumer, id) VALUES ('', '"+cluster.RandomID()+"'); ROLLBACK TO triumvir_write; COMMIT AND CHAIN")
 }
 
 // confirm gives up the branch that has seen the row of its message.
@@ -63,7 +63,7 @@ func (m *mysql) confirm(ctx context.Context) error {
 		return err
 	}
 	// Without the right to delete, the row stays. It has expired already, and no consumer's name is spelled like this.
-	own := Message{"~", randomID()}
+	own := Message{"~", cluster.RandomID()}
 	if err := m.exec(ctx, fmt.Sprintf(mysqlReceive, own.Consumer, own.ID, m.Txn, "'2000-01-01'")); err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ const (
 // The errors of MariaDB and MySQL.
 const (
 	myChanged     = 1020
+	myNotNull     = 1048
 	myDuplicate   = 1062
 	myDenied      = 1142
 	myNoTable     = 1146

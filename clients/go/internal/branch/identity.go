@@ -21,8 +21,8 @@ type Database struct {
 	Kind     string
 	Identity *struct{ Query, Value string } // absent in older clusters, and before the adapter has connected
 
-	// For local steps: the full name of triumvir_step.
-	markers string
+	// For local steps: the statements for triumvir_step.
+	markers *markerSQL
 
 	semiSync semiSync
 

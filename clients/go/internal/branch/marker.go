@@ -2,24 +2,12 @@ package branch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 )
 
-const (
-	markerAgeMax = 86_400_000
-	tooOld       = "the attempt is more than a day old by the clock of the database"
-
-	insertMarker = "INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) "
-	// For an old attempt, this fails, and does not just insert no row. So COMMIT can follow in the same round trip.
-	postgresInsert = insertMarker + "VALUES (%s, %s, (CASE WHEN date_part('epoch', clock_timestamp()) * 1000 < %s AND " +
-		postgresDurable + " THEN %s ELSE '" + tooOld + "' END)::bigint, %s, %s, %v, %s)"
-	mysqlInsert = insertMarker + "SELECT %s, %s, %d, %s, %s, %t, %s FROM DUAL WHERE UNIX_TIMESTAMP() * 1000 < %d"
-
-	// A worker that is paused loses its locks with its attempt. In one database, a deadlock needs no timeout.
-	localTimeout = "SET LOCAL idle_in_transaction_session_timeout = %d"
-)
+// A worker that is paused loses its locks with its attempt. In one database, a deadlock needs no timeout.
+const localTimeout = "SET LOCAL idle_in_transaction_session_timeout = %d"
 
 // A Pipeline is a [Session] of pgx that never comes with an open transaction, and keeps statements prepared.
 type Pipeline interface {
@@ -35,61 +23,54 @@ type Marker struct {
 	Value                string // the result as JSON, or the reason of the refusal
 }
 
+func (m *Marker) values() values {
+	return values{
+		"id": m.ID, "kind": m.Kind, "at_millis": fmt.Sprint(m.AtMillis), "saga": fmt.Sprintf("%x", m.Saga), "step": m.Step,
+		"refused": map[bool]string{true: "1", false: "0"}[m.IsRefusal], "value": fmt.Sprintf("%x", m.Value),
+	}
+}
+
 // inPostgres inserts the marker after another statement, and commits.
-func (m *Marker) inPostgres(ctx context.Context, conn Session, table, before string) (err error) {
-	at, until, text := fmt.Sprint(m.AtMillis), fmt.Sprint(m.AtMillis+markerAgeMax), postgresText
-	if pipeline, ok := conn.(Pipeline); ok {
-		insert := fmt.Sprintf(postgresInsert, table, "$1", "$2", "$3::bigint", "$4::text", "convert_from($5, 'UTF8')", "$6", "$7", "convert_from($8, 'UTF8')")
-		saga, value := fmt.Sprintf(`\x%x`, m.Saga), fmt.Sprintf(`\x%x`, m.Value)
-		wire := wireOf(conn)
-		if wire == nil {
-			return errOtherPgx
+func (m *Marker) inPostgres(ctx context.Context, conn Session, statements *markerSQL, before string) error {
+	var args []string
+	write := quoted
+	pipeline, isPipeline := conn.(Pipeline)
+	if isPipeline {
+		write = func(value string) string {
+			args = append(args, value)
+			return fmt.Sprint("$", len(args))
 		}
-		err = wire.commit(ctx, func() error {
-			return pipeline.Queue(ctx, before, insert, "COMMIT", m.ID, m.Kind, until, at, saga, m.Step, fmt.Sprint(m.IsRefusal), value)
-		})
-	} else {
-		insert := fmt.Sprintf(postgresInsert, table, text(m.ID), text(m.Kind), until, text(at), text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value))
-		err = commitUnwarned(ctx, conn, before+"; "+insert+"; COMMIT")
 	}
-	if sqlState(err) == "22P02" && strings.Contains(err.Error(), tooOld) {
-		return errTooOld
+	insert, err := statements.fill(m.values(), write, statements.Insert)
+	if err != nil {
+		return err
 	}
-	return err
+	if !isPipeline {
+		return explainAge(commitUnwarned(ctx, conn, before+"; "+insert[0]+"; COMMIT"))
+	}
+	wire := wireOf(conn)
+	if wire == nil {
+		return errOtherPgx
+	}
+	return explainAge(wire.commit(ctx, func() error { return pipeline.Queue(ctx, before, insert[0], "COMMIT", args...) }))
 }
 
-func (m *Marker) inMySQL(ctx context.Context, conn Session, table string) error {
-	text := mysqlText
+func (m *Marker) inMySQL(ctx context.Context, conn Session, statements *markerSQL) error {
+	insert, err := statements.fill(m.values(), quoted, statements.Insert)
+	if err != nil {
+		return err
+	}
 	// It waits for the commit of an earlier attempt.
-	rows, err := execOrLinger(ctx, conn, fmt.Sprintf(mysqlInsert, table, text(m.ID), text(m.Kind), m.AtMillis,
-		text(m.Saga), text(m.Step), m.IsRefusal, text(m.Value), m.AtMillis+markerAgeMax))
-	if err == nil && rows == 0 {
-		return errTooOld
+	return explainAge(execLingering(ctx, conn, insert...))
+}
+
+// explainAge names the failure of an old attempt. Its insert fails, and does not just write no row, so that COMMIT can
+// follow in the same round trip.
+func explainAge(err error) error {
+	if sqlState(err) == "23502" || mysqlNumber(err) == myNotNull {
+		return fmt.Errorf("triumvir: the attempt is more than a day old by the clock of the database (%w)", err)
 	}
 	return err
-}
-
-var errTooOld = errors.New("triumvir: " + tooOld)
-
-// isPlain reports whether a text means the same between quotes in any session.
-func isPlain(text string) bool {
-	return !strings.ContainsFunc(text, func(c rune) bool {
-		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune(` "{}[]:,._/-`, c))
-	})
-}
-
-func postgresText(text string) string {
-	if isPlain(text) {
-		return "'" + text + "'"
-	}
-	return literal(text)
-}
-
-func mysqlText(text string) string {
-	if isPlain(text) {
-		return "'" + text + "'"
-	}
-	return fmt.Sprintf("_utf8mb4 x'%x'", text)
 }
 
 // CommitWith follows Seal, in the place of Prepare. After an error, only [Markers.Read] can tell the outcome.

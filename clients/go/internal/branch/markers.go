@@ -4,35 +4,22 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"triumvir.dev/triumvir/internal/cluster"
 )
 
 const (
-	sweptMax = 500
-
 	// The setting completion_type of MariaDB and MySQL could begin another transaction.
 	commit = "COMMIT AND NO CHAIN"
 
 	// With a binary log of statements, InnoDB refuses writes at lower levels. This fails in an open transaction.
 	mysqlWritable = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
-
-	// Of two workers, the second must fail at once. With IF NOT EXISTS, its CREATE INDEX would wait for running steps, and
-	// block all others.
-	postgresMarkers = `CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ` +
-		"at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, value text NOT NULL); " +
-		"CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)"
-	mysqlMarkers = "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, " +
-		"at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL, " +
-		"value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin"
-
-	// A step may change the search path, or the current database. So each statement has the table's full name.
-	postgresName = "SELECT relnamespace::regnamespace || '.triumvir_step' FROM pg_catalog.pg_class WHERE oid = 'triumvir_step'::regclass"
-	mysqlName    = "SELECT CONCAT('`', REPLACE(DATABASE(), '`', '``'), '`.triumvir_step')"
 )
 
 // Markers is the table triumvir_step of one database, outside the transactions of steps.
@@ -40,13 +27,19 @@ type Markers struct {
 	Name string
 	Take func(context.Context) (Session, error)
 
-	database atomic.Pointer[Database] // while the table is known to exist
+	database atomic.Pointer[Database] // from the first Open on
+	exists   atomic.Bool              // while the table is known to exist
 }
 
 // Open finds out which server this is, and creates the table, unless it has done so before.
-func (m *Markers) Open(ctx context.Context) (*Database, error) {
-	if known := m.database.Load(); known != nil {
-		return known, nil
+// It gets the cluster's statements from load. The other methods follow its success.
+func (m *Markers) Open(ctx context.Context, load func(ctx context.Context, into any) error) (*Database, error) {
+	if m.exists.Load() {
+		return m.database.Load(), nil
+	}
+	var all struct{ Postgres, MariaDB markerSQL }
+	if err := load(ctx, &all); err != nil {
+		return nil, err
 	}
 	conn, err := m.Take(ctx)
 	if err != nil {
@@ -54,15 +47,12 @@ func (m *Markers) Open(ctx context.Context) (*Database, error) {
 	}
 	// For a query, some drivers prepare a statement, which fails behind a pooler.
 	rows, err := conn.Exec(ctx, "SELECT 1 WHERE version() LIKE 'PostgreSQL%'")
-	database, create := &Database{Kind: "postgres"}, postgresMarkers
+	database := &Database{Kind: "postgres", markers: &all.Postgres}
 	if rows == 0 {
-		database.Kind, create = "mariadb", mysqlMarkers
+		database.Kind, database.markers = "mariadb", &all.MariaDB
 	}
-	if err == nil {
-		err = m.create(ctx, conn, create)
-	}
-	if err == nil {
-		database.markers, err = fullName(ctx, conn, database)
+	if t := database.tableOn(conn); err == nil {
+		err = m.explainDenial(t, t.create(ctx))
 	}
 	if err == nil && database.Kind != "postgres" {
 		// Even a query may have begun a transaction.
@@ -72,48 +62,61 @@ func (m *Markers) Open(ctx context.Context) (*Database, error) {
 		return nil, err
 	}
 	m.database.Store(database)
+	m.exists.Store(true)
 	return database, nil
 }
 
-func (m *Markers) create(ctx context.Context, conn Session, create string) error {
-	const look = "SELECT 1 FROM triumvir_step WHERE false"
-	_, err := conn.Exec(ctx, look)
-	if isMissing(err) {
-		_, failure := conn.Exec(ctx, create)
-		// It can fail because another worker does the same.
-		if _, err = conn.Exec(ctx, look); err != nil {
-			err = cmp.Or(failure, err)
-		}
+func (t table) create(ctx context.Context) error {
+	if err := t.find(ctx); err != nil || t.fullName != "" {
+		return err
 	}
+	create := t.Create
+	if t.isPostgres {
+		create = []string{strings.Join(create, "; ")} // One text is one transaction.
+	}
+	// It can fail because another worker does the same.
+	failure := t.exec(ctx, create...)
+	if err := t.find(ctx); err != nil || t.fullName == "" {
+		return cmp.Or(failure, err, errors.New("triumvir: the table triumvir_step cannot be found after its creation"))
+	}
+	return nil
+}
+
+func (m *Markers) explainDenial(t table, err error) error {
 	if sqlState(err) == "42501" || sqlState(err) == "3F000" || slices.Contains(denials, mysqlNumber(err)) {
-		return fmt.Errorf("triumvir: %s: this user may not create or read the table for local steps (%w). Create it, and "+
-			"grant SELECT, INSERT and DELETE on it: %s", m.Name, err, create)
+		return fmt.Errorf("triumvir: %s: this user may not create or use the table for local steps (%w). Create it, and "+
+			"grant SELECT, INSERT and DELETE on it: %s", m.Name, err, strings.Join(t.Create, "; "))
 	}
 	return err
 }
 
-func fullName(ctx context.Context, conn Session, database *Database) (name string, err error) {
-	if database.Kind != "postgres" {
-		return conn.Ask(ctx, mysqlName)
+// find leaves the name empty if the table is missing.
+func (t table) find(ctx context.Context) (err error) {
+	var found string
+	if !t.isPostgres {
+		found, err = t.conn.Ask(ctx, t.Find)
+	} else if err = t.exec(ctx, "BEGIN"); err == nil {
+		// In a transaction and with a new text, a statement can be prepared behind a pooler, too.
+		found, err = t.conn.Ask(ctx, t.Find+" -- "+cluster.RandomID())
+		err = cmp.Or(err, t.exec(ctx, "ROLLBACK"))
 	}
-	// In a transaction and with a new text, a statement can be prepared behind a pooler, too.
-	if _, err = conn.Exec(ctx, "BEGIN"); err == nil {
-		name, err = conn.Ask(ctx, fmt.Sprintf("%s -- %x", postgresName, rand.Uint64()))
-	}
-	if err == nil {
-		_, err = conn.Exec(ctx, "ROLLBACK")
-	}
-	return name, err
+	name, failure := hex.DecodeString(found)
+	t.fullName = string(name)
+	return cmp.Or(err, failure)
 }
 
 func isMissing(err error) bool { return sqlState(err) == "42P01" || mysqlNumber(err) == myNoTable }
 
 // A table is triumvir_step on one connection.
 type table struct {
+	*markerSQL
 	conn       Session
-	name       string
 	isPostgres bool
 	semiSync   *semiSync
+}
+
+func (d *Database) tableOn(conn Session) table {
+	return table{d.markers, conn, d.Kind == "postgres", &d.semiSync}
 }
 
 func (t table) exec(ctx context.Context, statements ...string) error {
@@ -136,35 +139,30 @@ func (t table) begin() []string {
 
 // use gives f a connection. Unless f fails, it ends each transaction that it begins.
 func (m *Markers) use(ctx context.Context, f func(table) error) error {
-	database, err := m.Open(ctx)
-	if err != nil {
-		return err
-	}
 	conn, err := m.Take(ctx)
 	if err != nil {
 		return err
 	}
-	if err = f(table{conn, database.markers, database.Kind == "postgres", &database.semiSync}); isMissing(err) {
-		m.database.Store(nil)
+	t := m.database.Load().tableOn(conn)
+	if err = f(t); isMissing(err) {
+		m.exists.Store(false)
 	}
 	conn.Release(hasCommitted(err))
-	return err
+	return m.explainDenial(t, err)
 }
 
 // Read returns nil if no marker with this id is committed. A marker that it returns survives a failover.
 func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
 	var text string
 	err := m.use(ctx, func(t table) (err error) {
-		// In hex, the value does not depend on the session's encoding.
-		query := "SELECT CONCAT_WS(' ', at_millis, refused <> 0, HEX(value)) FROM " + t.name + " WHERE id = " + mysqlText(id)
-		if t.isPostgres {
-			query = "SELECT concat_ws(' ', at_millis, refused::int, encode(convert_to(value, 'UTF8'), 'hex')) " +
-				"FROM " + t.name + " WHERE id = " + postgresText(id)
+		query, err := t.fill(values{"id": id}, quoted, t.Read)
+		if err != nil {
+			return err
 		}
 		if err = t.exec(ctx, t.begin()...); err != nil {
 			return err
 		}
-		if text, err = t.conn.Ask(ctx, query); err != nil {
+		if text, err = t.conn.Ask(ctx, query[0]); err != nil {
 			return err
 		}
 		if text == "" {
@@ -175,7 +173,8 @@ func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
 	if err != nil || text == "" {
 		return nil, err
 	}
-	columns := strings.Split(text, " ")
+	// In hex, the value does not depend on the session's encoding.
+	columns := strings.Split(text, ",")
 	at, err1 := strconv.ParseInt(columns[0], 10, 64)
 	value, err2 := hex.DecodeString(columns[2])
 	if err := cmp.Or(err1, err2); err != nil {
@@ -188,12 +187,12 @@ func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
 func (m *Markers) Write(ctx context.Context, marker *Marker) error {
 	return m.use(ctx, func(t table) error {
 		if t.isPostgres {
-			return marker.inPostgres(ctx, t.conn, t.name, t.begin()[0])
+			return marker.inPostgres(ctx, t.conn, t.markerSQL, t.begin()[0])
 		}
 		if err := t.exec(ctx, mysqlWritable, "START TRANSACTION"); err != nil {
 			return err
 		}
-		if err := marker.inMySQL(ctx, t.conn, t.name); err != nil {
+		if err := marker.inMySQL(ctx, t.conn, t.markerSQL); err != nil {
 			return err
 		}
 		return t.semiSync.commit(ctx, t.conn, commit)
@@ -202,18 +201,25 @@ func (m *Markers) Write(ctx context.Context, marker *Marker) error {
 
 // Sweep deletes one batch of expired markers.
 func (m *Markers) Sweep(ctx context.Context, kind string, beforeMillis int64) (hasMore bool, err error) {
-	// The name of a kind is plain.
-	expired := fmt.Sprintf(" WHERE kind = '%s' AND at_millis < %d ORDER BY at_millis LIMIT %d", kind, beforeMillis, sweptMax)
 	var rows int64
-	err = m.use(ctx, func(t table) (err error) {
+	err = m.use(ctx, func(t table) error {
+		both, err := t.fill(values{"kind": kind, "before_millis": fmt.Sprint(beforeMillis)}, quoted, t.HasExpired, t.DeleteExpired)
+		if err != nil {
+			return err
+		}
+		look, remove := both[0], both[1]
 		if t.isPostgres {
-			rows, err = t.conn.Exec(ctx, "DELETE FROM "+t.name+" WHERE id = ANY (ARRAY (SELECT id FROM "+t.name+expired+"))")
+			if rows, err = t.conn.Exec(ctx, look); rows > 0 {
+				rows, err = t.conn.Exec(ctx, remove)
+			}
 			return err
 		}
 		if err = t.exec(ctx, t.begin()...); err != nil {
 			return err
 		}
-		remove := "DELETE FROM " + t.name + expired
+		if found, err := t.conn.Ask(ctx, look); found == "" {
+			return cmp.Or(err, t.exec(ctx, commit))
+		}
 		if rows, err = t.conn.Exec(ctx, remove); mysqlNumber(err) == myNeedsRowLog {
 			// Only on such a server, the batch locks gaps.
 			if err = t.exec(ctx, "ROLLBACK AND NO CHAIN", mysqlWritable, "START TRANSACTION"); err == nil {
@@ -225,5 +231,5 @@ func (m *Markers) Sweep(ctx context.Context, kind string, beforeMillis int64) (h
 		}
 		return execLingering(ctx, t.conn, commit)
 	})
-	return err == nil && rows == sweptMax, err
+	return err == nil && rows > 0, err
 }

@@ -37,7 +37,7 @@ const (
 	CallAbort
 	CallClaim    // an attempt at a step
 	CallRenew    // the leases of attempts, or the time of a call
-	CallDescribe // a saga, or schedules
+	CallDescribe // a saga, schedules, or the statements for markers
 	CallChange   // a saga, or a schedule
 )
 
@@ -70,10 +70,10 @@ type Answer struct {
 	Status int    `json:"-"`
 	Body   []byte `json:"-"`
 
-	Participants, Results, Outcome, State, Cause, Lost, Schedules json.RawMessage
-	Leader                                                        *bool
-	Retry, Applied, Code, Title, Detail, Reason, Field            string
-	Next                                                          json.RawMessage // what to do after an error, or the next attempt after a commit
+	Participants, Results, Outcome, State, Cause, Lost, Schedules, Postgres json.RawMessage
+	Leader                                                                  *bool
+	Retry, Applied, Code, Title, Detail, Reason, Field                      string
+	Next                                                                    json.RawMessage // what to do after an error, or the next attempt after a commit
 }
 
 // isOurs tells the answer of a replica from that of a gateway.
@@ -92,7 +92,7 @@ func (a *Answer) isOurs(to Call) bool {
 	case to == CallRenew:
 		return a.Lost != nil
 	}
-	return a.State != nil || a.Schedules != nil
+	return a.State != nil || a.Schedules != nil || a.Postgres != nil
 }
 
 func (a *Answer) MayBeApplied() bool { return a.Applied == "applied" || a.Applied == "unknown" }

@@ -3,6 +3,7 @@
 package released
 
 import (
+	_ "embed"
 	"regexp"
 	"strings"
 )
@@ -13,6 +14,11 @@ const (
 	UnknownVariant = "unknown-variant"
 	UnknownPath    = "unknown-path"
 )
+
+// Markers is a copy of the answer to GET /v1/markers, which such a server lacks.
+//
+//go:embed markers.json
+var Markers []byte
 
 const tookEffect = ". The step itself has taken effect"
 

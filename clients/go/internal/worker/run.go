@@ -111,3 +111,19 @@ func (r *Run) Log(ctx context.Context, level slog.Level, message string, more ..
 	about := []any{"saga", r.Saga, "step", r.Step, "undo", r.Undo, "id", r.ID}
 	r.Link.Log().Log(ctx, level, message, append(about, more...)...)
 }
+
+// MarkerSQL decodes the statements for local steps. A worker asks the cluster once.
+func (r *Run) MarkerSQL(ctx context.Context, into any) error {
+	if r.Level < LevelFields {
+		return json.Unmarshal(released.Markers, into)
+	}
+	r.asking.Lock()
+	defer r.asking.Unlock()
+	if r.markerSQL == nil {
+		e := &cluster.Exchange{Call: cluster.CallDescribe, Method: "GET", Path: "/v1/markers", Patience: r.Link.Patience}
+		if err := r.Link.Fetch(ctx, e, &r.markerSQL); err != nil {
+			return err
+		}
+	}
+	return json.Unmarshal(r.markerSQL, into)
+}

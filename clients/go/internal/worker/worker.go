@@ -4,6 +4,7 @@ package worker
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -35,6 +36,8 @@ type Worker struct {
 	running    context.Context // ends when it is to stop
 	leases     leases
 	hung       hung
+	markerSQL  json.RawMessage // once the cluster has handed it out
+	asking     sync.Mutex      // guards markerSQL
 	background sync.WaitGroup
 
 	mu              sync.Mutex
