@@ -110,7 +110,8 @@ func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.C
 		}
 	}
 	b.Kind = b.Database.Kind
-	if err := b.Begin(branch.Independent(ctx), conn); err != nil {
+	begin := func(ctx context.Context) error { return b.Begin(ctx, conn) }
+	if err := t.needs.Bound(branch.Independent(ctx), b.Participant, begin); err != nil {
 		return err
 	}
 	return t.takeMessage(ctx, b)

@@ -25,7 +25,7 @@ import (
 
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/cluster"
-	"triumvir.dev/triumvir/internal/tasks"
+	"triumvir.dev/triumvir/internal/pools"
 )
 
 // Config has the settings of a [Client]. All are optional.
@@ -64,7 +64,7 @@ type Client struct {
 	fake      branch.Fake
 	drivers   map[string]Driver
 	databases sync.Map // those that were up at the last question
-	holders   sync.Map // see holdersAt
+	holders   pools.Holders
 	aborts    abortCounts
 }
 
@@ -108,26 +108,8 @@ func (c *Client) Transact(ctx context.Context, work Work) error {
 	} else if outer != nil {
 		return outer.nest(ctx, c, work)
 	}
-	until, first := time.Now().Add(c.link.Patience), ""
-	var pause tasks.Backoff
-	var wanted map[string]Driver
-	for isPrompt := true; ; {
-		id, err := publicly(c.link.NewID(ctx))
-		first = cmp.Or(first, id)
-		t := c.newTransaction(ctx, id, first)
-		if t.isPrompt, t.isRetried = isPrompt, time.Now().Add(briefWait).Before(until); err == nil {
-			t.reserve(ctx, wanted)
-			err = t.run(ctx, work)
-		}
-		isPrompt, wanted = t.isPrompt, t.wanted(wanted)
-		if err == nil || ctx.Err() != nil || time.Now().After(until) || !t.mayRetry(err) {
-			return err
-		}
-		c.link.Log().WarnContext(ctx, "triumvir: retrying the work", "id", id, "error", err)
-		if err := c.waitAfter(ctx, err, &pause, until); err != nil {
-			return err
-		}
-	}
+	r := retries{Client: c, until: time.Now().Add(c.link.Patience), isPrompt: true}
+	return r.run(ctx, work)
 }
 
 // Begin is [Client.Transact] with one attempt. firstAttempt is empty, or [Transaction.FirstAttempt] of an earlier
@@ -172,30 +154,4 @@ func (c *Client) Join(ctx context.Context, id string, work Work) error {
 		end = handedOver
 	}
 	return err
-}
-
-// waitAfter pauses before the next attempt, and until no participant is down. Nothing is locked meanwhile.
-func (c *Client) waitAfter(ctx context.Context, failure error, pause *tasks.Backoff, until time.Time) error {
-	for {
-		if pause.Wait(ctx); ctx.Err() != nil {
-			return fmt.Errorf("%w, after: %w", ctx.Err(), failure)
-		}
-		if down(failure) == nil {
-			return nil
-		}
-		if _, err := publicly(c.link.Begin(ctx, nil, down(failure)...)); down(err) == nil {
-			return err
-		}
-		if time.Now().After(until) {
-			return failure
-		}
-	}
-}
-
-// down returns the participants of which err says that one is down.
-func down(err error) []string {
-	if unavailable := as[*UnavailableError](err); unavailable != nil {
-		return unavailable.Participants
-	}
-	return nil
 }

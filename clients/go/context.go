@@ -66,3 +66,12 @@ func (t *Transaction) binds(ctx context.Context) bool {
 	phase := t.currentPhase()
 	return phase != committed && phase != handedOver
 }
+
+// blocks returns the error for independent work that finds no connection while the transaction has one of that driver.
+func (t *Transaction) blocks(d any) error {
+	if name := t.needs.NameOf(d); name != "" && t.currentPhase() == open {
+		return conflictf("%s: the pool has no free connection for independent work, while the transaction around it "+
+			"holds one. Give that work a pool of its own", name)
+	}
+	return nil
+}

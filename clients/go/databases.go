@@ -10,8 +10,10 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/pools"
 	"triumvir.dev/triumvir/internal/tasks"
 )
 
@@ -130,9 +132,10 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		if err := t.shareOnce(b); err != nil {
 			return err
 		}
-		shared = branch.Share(&b.Branch, func(ctx context.Context) (branch.Session, error) { return t.acquire(ctx, b.Participant, d) })
+		shared = branch.Share(&b.Branch, func(ctx context.Context) (branch.Session, error) {
+			return t.needs.Acquire(ctx, b.Participant, sourceOf(d))
+		})
 		shared.Conflict = func(text string) error { return conflictf("%s", text) }
-		t.want(b.Participant, d)
 		t.branches[b.Participant], isNew = shared, true
 		return nil
 	})
@@ -204,4 +207,25 @@ func checkName(participant string) error {
 			"digits and hyphens", participant)
 	}
 	return nil
+}
+
+// openSpares replaces closed connections while the commit request is on its way. Nothing outlasts the function that it
+// returns, which waits for them only briefly.
+func (t *Transaction) openSpares(ctx context.Context) func() {
+	ctx, cancel := context.WithCancel(branch.Independent(ctx))
+	var spares sync.WaitGroup
+	for _, shared := range t.branches {
+		if open := shared.Spare(); open != nil {
+			tasks.Spawn(&spares, func() { open(ctx) })
+		}
+	}
+	return func() {
+		defer cancel()
+		defer time.AfterFunc(pools.BriefWait, cancel).Stop()
+		spares.Wait()
+	}
+}
+
+func sourceOf(d Driver) pools.Source {
+	return pools.Source{Driver: d, Acquire: func(ctx context.Context) (branch.Session, error) { return d.Acquire(ctx) }}
 }

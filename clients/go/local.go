@@ -30,8 +30,7 @@ func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
 	stores := map[string]*store{}
 	for _, step := range steps {
 		if d := s.client.drivers[step.database]; d != nil && s.client.fake == nil {
-			take := func(ctx context.Context) (branch.Session, error) { return d.Acquire(ctx) }
-			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: take}}
+			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: sourceOf(d).Acquire}}
 		}
 	}
 	return stores

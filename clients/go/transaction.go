@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/pools"
 	"triumvir.dev/triumvir/internal/tasks"
 	"triumvir.dev/triumvir/internal/worker"
 )
@@ -39,7 +41,7 @@ type Transaction struct {
 	localDatabase    *branch.Database // what is known about it, if the step has a marker
 	isCall           bool             // whether that step is a call
 	isPrompt         bool             // whether its branches tell the cluster that the commit request follows at once
-	isRetried        bool             // whether another attempt follows a conflict
+	needs            pools.Needs
 	ended            chan struct{}
 
 	// Only the goroutine that commits uses these.
@@ -54,7 +56,6 @@ type Transaction struct {
 	alreadyDone error           // what its own Once has found
 	leak        error           // why work may have been committed outside of it
 	wasLost     bool            // whether a database connection has failed
-	ranDry      bool            // whether it has stopped waiting for a pool
 	results     json.RawMessage
 	goroutines  []goroutine // of Go
 	firstError  error       // of the work or of those
@@ -69,15 +70,15 @@ type Transaction struct {
 	once      *branch.Branch            // the block with Once
 	drivers   map[string]Driver         // those of its client, and of nested calls
 	branches  map[string]*branch.Shared // in the registered databases
-	demands   map[string]*demand
-	expected  []string // the databases that it must enter
+	expected  []string                  // the databases that it must enter
 }
 
 func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *Transaction {
 	return &Transaction{
 		client: c, id: id, firstAttempt: firstAttempt, outer: innermost(ctx),
 		ended: make(chan struct{}), parts: map[string]fields{}, drivers: c.drivers, branches: map[string]*branch.Shared{},
-		demands: map[string]*demand{}, openBlocks: map[string]bool{},
+		needs:      pools.Needs{Holders: &c.holders, Until: time.Now().Add(c.link.Patience), Conflictf: conflictf},
+		openBlocks: map[string]bool{},
 	}
 }
 
@@ -217,7 +218,7 @@ func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage
 	close(t.ended)
 	t.mu.Unlock()
 	t.closeBranches(ctx)
-	t.dropDemands()
+	t.needs.Close()
 }
 
 func (t *Transaction) closeBranches(ctx context.Context) {

@@ -1,9 +1,8 @@
 package tests
 
-// What careless code can do in Go, and with single drivers.
-
 import (
 	"cmp"
+	"context"
 	"database/sql"
 	"errors"
 	"os"
@@ -22,6 +21,8 @@ import (
 	"triumvir.dev/triumvir/triumvirgorm"
 	"triumvir.dev/triumvir/triumvirpgx"
 )
+
+// What careless code can do in Go, and with single drivers.
 
 func TestPanicAndGoexitRollBack(t *testing.T) {
 	each(t, func(t *testing.T, s *stack) {
@@ -186,11 +187,11 @@ func spareAddress(number int) string {
 	return strings.Replace(cluster.Replicas[number], "127.0.0.1", "127.0.0.2", 1)
 }
 
-func TestBehindAPooler(t *testing.T) {
-	onlyWithPostgres(t)
+// startPooler runs PgBouncer with so many connections for each database. It returns the end of a DSN, and a connection.
+func startPooler(t *testing.T, size string) (string, *pgx.Conn) {
 	host, port, _ := strings.Cut(spareAddress(0), ":")
 	config := os.ExpandEnv("[databases]\n* = host=$PGHOST port=$PGPORT user=$PGUSER\n[pgbouncer]\n") +
-		"pool_mode = transaction\ndefault_pool_size = 1\nauth_type = any\nignore_startup_parameters = extra_float_digits\n" +
+		"pool_mode = transaction\ndefault_pool_size = " + size + "\nauth_type = any\nignore_startup_parameters = extra_float_digits\n" +
 		"unix_socket_dir =\nlisten_addr = " + host + "\nlisten_port = " + port + "\n"
 	if os.Getuid() == 0 {
 		config += "user = nobody\n"
@@ -201,8 +202,13 @@ func TestBehindAPooler(t *testing.T) {
 	background(t, cmp.Or(program, "/usr/sbin/pgbouncer"), file)
 	var conn *pgx.Conn
 	until(t, "the pooler listens", func() bool { conn, _ = pgx.Connect(t.Context(), dsn("orders")+pooler); return conn != nil })
-	defer conn.Close(t.Context())
+	t.Cleanup(func() { conn.Close(context.Background()) })
+	return pooler, conn
+}
 
+func TestBehindAPooler(t *testing.T) {
+	onlyWithPostgres(t)
+	pooler, conn := startPooler(t, "1")
 	each(t, func(t *testing.T, s *stack) {
 		s = s.another(t, pooler)
 		endsEarly(t, s, "a rollback", func(h handle) error { return h.exec("select 1; rollback") })

@@ -98,6 +98,12 @@ func Transient(err error, wasLost bool) bool {
 	})
 }
 
+// IsContention reports whether err is a lock timeout, or says that the server has too many connections.
+func IsContention(err error) bool {
+	state, number := sqlState(err), mysqlNumber(err)
+	return state == "55P03" || state == "53300" || number == myLockTimeout || number == 1040
+}
+
 // IsDuplicate reports whether err is a unique violation.
 func IsDuplicate(err error) bool {
 	// The text is that of GORM's TranslateError.

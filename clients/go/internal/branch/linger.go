@@ -45,12 +45,14 @@ func execLingering(ctx context.Context, conn Session, statements ...string) erro
 	last := len(statements) - 1
 	err := execAll(ctx, conn, statements[:last]...)
 	if err == nil {
-		_, err = execOrLinger(ctx, conn, statements[last])
+		_, err = execDetached(ctx, conn, statements[last], true)
 	}
 	return err
 }
 
-func execOrLinger(ctx context.Context, conn Session, statement string) (int64, error) {
+// execDetached returns at the end of ctx, even if the driver does not: lib/pq goes on waiting for a pooler. The
+// connection is closed when the driver returns. Unless it mayLinger, the driver is interrupted at once.
+func execDetached(ctx context.Context, conn Session, statement string, mayLinger bool) (int64, error) {
 	if plain, ok := conn.(interface{ session() Session }); ok {
 		conn = plain.session()
 	}
@@ -73,6 +75,11 @@ func execOrLinger(ctx context.Context, conn Session, statement string) (int64, e
 	case <-ctx.Done():
 	}
 	h.lingers.Store(true)
+	if !mayLinger {
+		cancel()
+		go func() { <-answer; h.discard() }()
+		return 0, ctx.Err()
+	}
 	lingering.add(h.pool, 1)
 	go func() {
 		defer time.AfterFunc(lingerFor, cancel).Stop()

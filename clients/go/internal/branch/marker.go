@@ -75,7 +75,7 @@ func explainAge(err error) error {
 
 // CommitWith follows Seal, in the place of Prepare. After an error, only [Markers.Read] can tell the outcome.
 func (s *Shared) CommitWith(ctx context.Context, marker *Marker) error {
-	s.turn <- struct{}{}
+	s.busy <- struct{}{}
 	defer s.Yield()
 	s.marker = marker
 	return s.finish(ctx)

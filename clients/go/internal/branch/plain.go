@@ -34,7 +34,7 @@ func (p *Plain) Begin(ctx context.Context, first []string) error {
 		_, err := p.Exec(ctx, "BEGIN")
 		return err
 	}
-	rows, err := p.Exec(ctx, "BEGIN; "+strings.Join(first, "; ")+ifNew)
+	rows, err := execDetached(ctx, p, "BEGIN; "+strings.Join(first, "; ")+ifNew, false)
 	if err == nil && rows == 0 {
 		// Its work would be somebody else's.
 		return p.branch.named(AlreadyOpen)

@@ -83,8 +83,8 @@ func (p postgres) begin(ctx context.Context) error {
 // askIdentity lets the server compare. For a query, some drivers prepare a statement, which fails behind a pooler.
 func (p postgres) askIdentity(ctx context.Context, query string) (string, error) {
 	value := p.Database.Identity.Value
-	isSame, err := p.hasRow(ctx, fmt.Sprintf("SELECT 1 WHERE (%s) = %s", query, literal(value)))
-	if isSame || err != nil {
+	rows, err := execDetached(ctx, p.conn, fmt.Sprintf("SELECT 1 WHERE (%s) = %s", query, literal(value)), false)
+	if rows > 0 || err != nil {
 		return value, err
 	}
 	return p.conn.Ask(ctx, query)

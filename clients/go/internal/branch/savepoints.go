@@ -96,7 +96,7 @@ func (p *Point) IsSpread() bool { return p.strand.isSpread.Load() }
 // End releases a savepoint, or rolls back to it.
 func (s *Shared) End(point *Point, keep bool) error {
 	if !keep && (point.isExpired() || s.isSpoiled.Load()) {
-		return nil // The next turn rolls back, or the end of the transaction.
+		return nil // The next use rolls back, or the end of the transaction.
 	}
 	return s.Use(context.Background(), func() error { return s.endInTime(point, keep) })
 }

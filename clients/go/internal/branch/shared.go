@@ -13,41 +13,41 @@ import (
 	"triumvir.dev/triumvir/internal/sqltext"
 )
 
-// Shared is the branch of a registered database. All blocks and goroutines of its transaction take turns at it.
+// Shared is the branch of a registered database. All blocks and goroutines of its transaction use it, one at a time.
 type Shared struct {
 	*Branch
 	Plain Plain
 	// Conflict makes an error after which the whole work is retried.
 	Conflict func(text string) error
 
-	turn      chan struct{} // full while somebody uses the connection
+	busy      chan struct{} // full while somebody uses the connection
 	isClosed  atomic.Bool
 	isSpoiled atomic.Bool
 	isCutOff  atomic.Bool
 	nowait    atomic.Pointer[error] // the last error of a statement with NOWAIT
 
-	// These need the turn.
+	// Only the one who has filled busy uses these.
 	points  []*Point
 	failure error // of a statement, until a rollback to a savepoint takes it back
 }
 
-// Share returns a branch whose turn the caller has.
+// Share returns a branch that only the caller may use, until Yield.
 func Share(b *Branch, take func(context.Context) (Session, error)) *Shared {
-	s := &Shared{Branch: b, Plain: Plain{Take: take}, turn: make(chan struct{}, 1)}
-	s.turn <- struct{}{}
+	s := &Shared{Branch: b, Plain: Plain{Take: take}, busy: make(chan struct{}, 1)}
+	s.busy <- struct{}{}
 	return s
 }
 
-// Yield ends a turn.
-func (s *Shared) Yield() { <-s.turn }
+// Yield lets the next one use the connection.
+func (s *Shared) Yield() { <-s.busy }
 
 // Use calls f while nobody else uses the connection.
 func (s *Shared) Use(ctx context.Context, f func() error) error {
 	select {
-	case s.turn <- struct{}{}:
+	case s.busy <- struct{}{}:
 	default:
 		select {
-		case s.turn <- struct{}{}:
+		case s.busy <- struct{}{}:
 		case <-ctx.Done():
 			return s.Fail(ctx.Err())
 		}
@@ -176,7 +176,7 @@ func (s *Shared) IsCutOff() bool { return s.isCutOff.Load() }
 func (s *Shared) Seal() error {
 	s.isClosed.Store(true)
 	select {
-	case s.turn <- struct{}{}:
+	case s.busy <- struct{}{}:
 	default:
 		return s.named("the transaction ends before a statement: wait for all goroutines, or start them with Go")
 	}
@@ -193,7 +193,7 @@ func (s *Shared) Seal() error {
 
 // Prepare follows Seal.
 func (s *Shared) Prepare(ctx context.Context) error {
-	s.turn <- struct{}{}
+	s.busy <- struct{}{}
 	defer s.Yield()
 	return s.Branch.Prepare(ctx)
 }
@@ -209,10 +209,10 @@ func (s *Shared) Close(ctx context.Context) (wasLost bool) {
 		return s.WasLost
 	}
 	select {
-	case s.turn <- struct{}{}:
+	case s.busy <- struct{}{}:
 		return finish()
 	default:
-		go func() { s.turn <- struct{}{}; finish() }()
+		go func() { s.busy <- struct{}{}; finish() }()
 		return false
 	}
 }

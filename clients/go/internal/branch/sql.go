@@ -15,7 +15,7 @@ import (
 type Held struct {
 	*sql.Conn
 	pool    *sql.DB
-	lingers *atomic.Bool // whether execOrLinger has taken it over
+	lingers *atomic.Bool // whether execDetached has taken it over
 }
 
 // Hold takes a connection from the pool, or from the one that it wraps.

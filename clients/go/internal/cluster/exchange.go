@@ -39,6 +39,7 @@ const (
 	CallRenew    // the leases of attempts, or the time of a call
 	CallDescribe // a saga, schedules, or the statements for markers
 	CallChange   // a saga, or a schedule
+	callTurn
 )
 
 // An Exchange is one request, which may be sent several times.
@@ -91,6 +92,8 @@ func (a *Answer) isOurs(to Call) bool {
 		return a.Leader != nil
 	case to == CallRenew:
 		return a.Lost != nil
+	case to == callTurn:
+		return true
 	}
 	return a.State != nil || a.Schedules != nil || a.Postgres != nil
 }
@@ -133,6 +136,8 @@ func (l *Link) ask(ctx context.Context, replica string, e *Exchange) (*Answer, e
 	timeout := answerTimeout
 	if e.Call == CallClaim {
 		timeout = claimTimeout
+	} else if e.Call == callTurn {
+		timeout = e.Wait + claimTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
