@@ -6,6 +6,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
 
 // borrowed is a connection for one call. Like the pool, it releases the connection when the result is closed.
@@ -25,7 +27,7 @@ func (b borrowed) Query(ctx context.Context, sql string, args ...any) (pgx.Rows,
 	rows, err := b.conn.Query(ctx, sql, args...)
 	if err != nil {
 		b.conn.Release()
-		return &storedRows{err: err}, err
+		return &pgxconn.Rows{Failure: err}, err
 	}
 	return borrowedRows{rows, b.conn}, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/sqltext"
+	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
 
 var errBare = fmt.Errorf("%w: the connection of a registered database is shared. For Conn and LargeObjects, use "+
@@ -29,7 +30,7 @@ func run[T any](
 		}
 	}
 	err = j.handle.Run(ctx, sql, func(ctx context.Context, conn triumvir.Conn) (err error) {
-		result, err = send(ctx, conn.(session).conn)
+		result, err = send(ctx, conn.(pgxconn.Session).Pgx)
 		return err
 	}, args...)
 	return result, asPgx(err)
@@ -42,15 +43,15 @@ func (j *joined) Exec(ctx context.Context, sql string, args ...any) (pgconn.Comm
 }
 
 func (j *joined) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	rows, err := run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (*storedRows, error) {
+	rows, err := run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (*pgxconn.Rows, error) {
 		return j.store(conn.Query(ctx, sql, args...))
 	}, args...)
-	return cmp.Or(rows, &storedRows{err: err}), err
+	return cmp.Or(rows, &pgxconn.Rows{Failure: err}), err
 }
 
 func (j *joined) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	rows, _ := j.Query(ctx, sql, args...) // The rows have the error.
-	return firstRow{rows}
+	return pgxconn.FirstRow{Rows: rows}
 }
 
 func (j *joined) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
@@ -61,11 +62,11 @@ func (j *joined) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResul
 		plain.Queue(query.SQL, query.Arguments...)
 		texts = append(append(texts, query.SQL...), "\n;"...)
 	}
-	stored := &storedBatch{queries: batch.QueuedQueries}
-	if batch.Len() == 1 && sqltext.Read(firstOf(batch), sqltext.Postgres).Verb != sqltext.Other {
+	stored := &pgxconn.Batch{Queries: batch.QueuedQueries}
+	if batch.Len() == 1 && sqltext.Read(pgxconn.FirstOf(batch), sqltext.Postgres).Verb != sqltext.Other {
 		texts = append(texts, "SELECT"...) // Then a lone BEGIN is refused as in any other batch.
 	}
-	_, stored.err = run(ctx, j, string(texts), func(ctx context.Context, conn *pgx.Conn) (any, error) {
+	_, stored.Failure = run(ctx, j, string(texts), func(ctx context.Context, conn *pgx.Conn) (any, error) {
 		results := conn.SendBatch(ctx, &plain)
 		defer results.Close()
 		for range plain.Len() {
@@ -73,7 +74,7 @@ func (j *joined) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResul
 			if err != nil {
 				return nil, err
 			}
-			stored.results = append(stored.results, rows)
+			stored.Results = append(stored.Results, rows)
 		}
 		return nil, results.Close()
 	})
@@ -131,9 +132,9 @@ func asPgx(err error) error {
 	return err
 }
 
-func firstOf(batch *pgx.Batch) string {
-	if batch.Len() == 0 {
-		return ""
+func (j *joined) store(rows pgx.Rows, err error) (*pgxconn.Rows, error) {
+	if err != nil {
+		return nil, err
 	}
-	return batch.QueuedQueries[0].SQL
+	return pgxconn.Store(j.handle, rows)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
 
 // ordinary is a Tx that was begun outside any transaction. It refuses the context of one: a transaction manager that
@@ -31,21 +32,21 @@ func (o ordinary) Exec(ctx context.Context, sql string, args ...any) (pgconn.Com
 
 func (o ordinary) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	if err := triumvir.CheckOutside(ctx); err != nil {
-		return &storedRows{err: err}, err
+		return &pgxconn.Rows{Failure: err}, err
 	}
 	return o.Tx.Query(ctx, sql, args...)
 }
 
 func (o ordinary) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	if err := triumvir.CheckOutside(ctx); err != nil {
-		return firstRow{&storedRows{err: err}}
+		return pgxconn.FirstRow{Rows: &pgxconn.Rows{Failure: err}}
 	}
 	return o.Tx.QueryRow(ctx, sql, args...)
 }
 
 func (o ordinary) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 	if err := triumvir.CheckOutside(ctx); err != nil {
-		return &storedBatch{err: err}
+		return &pgxconn.Batch{Failure: err}
 	}
 	return o.Tx.SendBatch(ctx, batch)
 }

@@ -1,3 +1,4 @@
+// Package triumvirpgx enlists pgx and its pool in Triumvir's transactions. It needs pgx 5.7.2 or later.
 package triumvirpgx
 
 import (
@@ -10,6 +11,7 @@ import (
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
 
 // A Pool is a pool of pgx that finds the transaction in the context of each call. Its methods are those of
@@ -34,7 +36,7 @@ func (p *Pool) Acquire(ctx context.Context) (triumvir.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return session{pooled.Conn(), pooled}, nil
+	return pgxconn.Session{Pgx: pooled.Conn(), Pooled: pooled}, nil
 }
 
 // querier is what the pool and a handle have in common.
@@ -83,7 +85,7 @@ func (p *Pool) Exec(ctx context.Context, sql string, args ...any) (pgconn.Comman
 func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	to, err := p.route(ctx)
 	if err != nil {
-		return &storedRows{err: err}, err
+		return &pgxconn.Rows{Failure: err}, err
 	}
 	return to.Query(ctx, sql, args...)
 }
@@ -91,14 +93,14 @@ func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, er
 // QueryRow runs a query for one row.
 func (p *Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	rows, _ := p.Query(ctx, sql, args...) // The rows have the error.
-	return firstRow{rows}
+	return pgxconn.FirstRow{Rows: rows}
 }
 
 // SendBatch runs a batch. Inside a transaction, it reads all results into memory.
 func (p *Pool) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 	to, err := p.route(ctx)
 	if err != nil {
-		return &storedBatch{err: err}
+		return &pgxconn.Batch{Failure: err}
 	}
 	return to.SendBatch(ctx, batch)
 }
@@ -131,3 +133,8 @@ func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, erro
 	}
 	return asOrdinary(to.BeginTx(ctx, options))
 }
+
+// Guard makes a pool refuse the context of a transaction, as [triumvir.Open] does:
+//
+//	config.PrepareConn = triumvirpgx.Guard
+func Guard(ctx context.Context, _ *pgx.Conn) (bool, error) { return true, triumvir.CheckOutside(ctx) }

@@ -1,4 +1,4 @@
-package triumvirtest
+package fake
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package triumvirpgx
+package passed
 
 import (
 	"context"
@@ -15,15 +15,15 @@ func (b *block) Begin(ctx context.Context, first []string) (err error) {
 		first = append(b.fence(), first...)
 	}
 	// The transaction of the driver sends nothing that ends the real one.
-	b.inner, err = b.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + strings.Join(first, "; "), CommitQuery: ";"})
-	b.branch.IsFenced = b.branch.Unfence != "" && b.conn.PgConn().ParameterStatus(readOnly) == "on"
+	b.inner, err = b.Pgx.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + strings.Join(first, "; "), CommitQuery: ";"})
+	b.branch.IsFenced = b.branch.Unfence != "" && b.Pgx.PgConn().ParameterStatus(readOnly) == "on"
 	return err
 }
 
 // fence makes the session read-only, except for the block's own transaction. Through Tx.Conn, the application can
 // end that unseen, and what follows must not commit.
 func (b *block) fence() []string {
-	conn := b.conn.PgConn()
+	conn := b.Pgx.PgConn()
 	before := "'off'"
 	switch conn.ParameterStatus(readOnly) {
 	case "on":

@@ -12,6 +12,7 @@ import (
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/passed"
 )
 
 var errPrepareStmt = fmt.Errorf("%w: a session with PrepareStmt cannot begin inside a block", triumvir.ErrNotPrepared)
@@ -23,7 +24,7 @@ func At(
 	work func(*gorm.DB) error, options ...triumvir.BlockOption,
 ) error {
 	hasWorked := false
-	err := t.Enlist(ctx, participant, &branch.SQL{
+	err := t.Enlist(ctx, participant, &passed.SQL{
 		Pool: func() (*sql.DB, error) {
 			if _, isOpen := db.Statement.ConnPool.(gorm.TxCommitter); isOpen {
 				return nil, fmt.Errorf("%w: %s: %s", triumvir.ErrNotPrepared, participant, branch.AlreadyOpen)

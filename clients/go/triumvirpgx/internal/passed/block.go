@@ -1,5 +1,6 @@
-// Package triumvirpgx enlists pgx and its pool in Triumvir's transactions. It needs pgx 5.7.2 or later.
-package triumvirpgx
+// Package passed runs blocks on a pool or a connection of pgx that the application passes with each call. Registered
+// databases supersede it.
+package passed
 
 import (
 	"context"
@@ -11,24 +12,8 @@ import (
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
-
-// At is [triumvir.Transaction.At] for pgx. Begin on the block's Tx makes a savepoint. A Conn must have no open
-// transaction, and is closed if it cannot be restored.
-func At[DB *pgxpool.Pool | *pgx.Conn](
-	ctx context.Context, t *triumvir.Transaction, participant string, db DB,
-	work func(pgx.Tx) error, options ...triumvir.BlockOption,
-) error {
-	b := &block{work: work}
-	b.pool, _ = any(db).(*pgxpool.Pool)
-	b.conn, _ = any(db).(*pgx.Conn)
-	return t.Enlist(ctx, participant, b, options...)
-}
-
-// Guard makes a pool refuse the context of a transaction, as [triumvir.Open] does:
-//
-//	config.PrepareConn = triumvirpgx.Guard
-func Guard(ctx context.Context, _ *pgx.Conn) (bool, error) { return true, triumvir.CheckOutside(ctx) }
 
 // The status of a session without a transaction, and with a failed one.
 const idle, failed = 'I', 'E'
@@ -38,7 +23,7 @@ var owners sync.Map
 
 // block implements [branch.Conn].
 type block struct {
-	session
+	pgxconn.Session
 	work   func(pgx.Tx) error
 	pool   *pgxpool.Pool
 	branch *branch.Branch
@@ -50,23 +35,32 @@ type block struct {
 	isLent   bool // whether the application has inner, in its LargeObjects
 }
 
+// New returns the block for a pool or a connection.
+func New(db any, work func(pgx.Tx) error) branch.Conn {
+	b := &block{work: work}
+	b.pool, _ = db.(*pgxpool.Pool)
+	b.Pgx, _ = db.(*pgx.Conn)
+	return b
+}
+
 func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 	b.branch = of
 	if b.pool != nil {
-		if b.pooled, err = b.pool.Acquire(triumvir.Independent(ctx)); err != nil {
+		pooled, err := b.pool.Acquire(triumvir.Independent(ctx))
+		if err != nil {
 			return err
 		}
-		b.conn = b.pooled.Conn()
-		owners.Store(b.conn, b)
+		b.Pgx, b.Pooled = pooled.Conn(), pooled
+		owners.Store(b.Pgx, b)
 		return nil
 	}
-	if of.IsOwn = true; b.conn == nil {
+	if of.IsOwn = true; b.Pgx == nil {
 		return of.Refuse("the pool or the connection is nil")
 	}
-	if _, isOwned := owners.LoadOrStore(b.conn, b); isOwned {
+	if _, isOwned := owners.LoadOrStore(b.Pgx, b); isOwned {
 		return of.Refuse(branch.InUse)
 	}
-	switch session := b.conn.PgConn(); {
+	switch session := b.Pgx.PgConn(); {
 	case session.IsClosed():
 		err = of.Refuse("the connection is closed. A pool would open a new one")
 	case session.IsBusy():
@@ -75,7 +69,7 @@ func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 		err = of.Refuse(branch.AlreadyOpen)
 	}
 	if err != nil {
-		owners.Delete(b.conn)
+		owners.Delete(b.Pgx)
 	}
 	return err
 }
@@ -86,7 +80,7 @@ func (b *block) Work(ctx context.Context) error {
 		defer b.mu.Unlock()
 		_ = b.check() // The branch keeps the mistake.
 		b.hasEnded = true
-		if session := b.conn.PgConn(); session.TxStatus() == failed && !session.IsClosed() {
+		if session := b.Pgx.PgConn(); session.TxStatus() == failed && !session.IsClosed() {
 			b.branch.Refuse(branch.Failed)
 		}
 		if b.isLent {
@@ -100,7 +94,7 @@ func (b *block) Work(ctx context.Context) error {
 
 // check says why no statement may be sent.
 func (b *block) check() error {
-	switch session := b.conn.PgConn(); {
+	switch session := b.Pgx.PgConn(); {
 	case b.hasEnded:
 		return fmt.Errorf("%w: the block at %s has ended: %w", triumvir.ErrNotPrepared, b.branch.Participant, pgx.ErrTxClosed)
 	case session.IsBusy():
@@ -112,10 +106,10 @@ func (b *block) check() error {
 }
 
 func (b *block) Release(keep bool) {
-	if b.pooled != nil {
-		owners.Delete(b.conn)
+	if b.Pooled != nil {
+		owners.Delete(b.Pgx)
 	} else {
-		defer owners.Delete(b.conn)
+		defer owners.Delete(b.Pgx)
 	}
-	b.session.Release(keep)
+	b.Session.Release(keep)
 }

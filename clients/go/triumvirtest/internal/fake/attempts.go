@@ -1,4 +1,4 @@
-package triumvirtest
+package fake
 
 import (
 	"cmp"
@@ -24,6 +24,7 @@ type ending struct {
 	}
 
 	Refused, Error, Fatal, Stuck string
+	TookEffect                   string `json:"took_effect"`
 	Later                        *struct {
 		AfterMillis int64 `json:"after_millis"`
 		Progress    json.RawMessage

@@ -1,4 +1,4 @@
-package triumvirtest
+package fake
 
 import (
 	"encoding/json"
@@ -52,16 +52,21 @@ func (f *fakeCluster) answer(request *http.Request) (document, error) {
 	if path[0] == "schedules" {
 		return f.atSchedules(request.Method, path[1:], text)
 	}
+	if path[0] != "claims" && path[0] != "transactions" {
+		return nil, tooNew(request.URL.Path)
+	}
 	var body struct {
 		plan
 		Worker, Traceback, Attempt string
-		Progress                   json.RawMessage
+		Progress, Number           json.RawMessage
 		Parts                      []map[string]json.RawMessage
 		Step                       ending
 	}
 	switch err := json.Unmarshal(text, &body); {
 	case err != nil:
 		return nil, err
+	case body.Number != nil || body.Step.TookEffect != "":
+		return nil, tooNew("the fields number and took_effect")
 	case path[0] == "claims" && len(path) == 2:
 		return f.claim(path[1], body.Worker, body.plan), nil
 	case path[0] == "claims" && path[2] == "heartbeat":
@@ -77,6 +82,10 @@ func (f *fakeCluster) answer(request *http.Request) (document, error) {
 	}
 	f.abortStep(path[1], body.Step, body.Traceback)
 	return document{"outcome": triumvir.Aborted}, nil
+}
+
+func tooNew(what string) error {
+	return refused("the fake does not know %s, and gets no new features: use triumvirtest.NewServer", what)
 }
 
 // encode is for the fake's own values.

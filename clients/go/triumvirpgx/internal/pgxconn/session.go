@@ -1,4 +1,5 @@
-package triumvirpgx
+// Package pgxconn has the connections and results that registered and passed pools share.
+package pgxconn
 
 import (
 	"context"
@@ -7,25 +8,24 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"triumvir.dev/triumvir/internal/branch"
 )
 
-// session implements triumvir.Conn.
-type session struct {
-	conn   *pgx.Conn
-	pooled *pgxpool.Conn // nil for a connection of the application
+// Session implements triumvir.Conn.
+type Session struct {
+	Pgx    *pgx.Conn
+	Pooled interface{ Release() } // nil for a connection of the application
 }
 
-func (s session) Exec(ctx context.Context, statement string) (int64, error) {
-	tag, err := s.conn.Exec(ctx, statement)
+func (s Session) Exec(ctx context.Context, statement string) (int64, error) {
+	tag, err := s.Pgx.Exec(ctx, statement)
 	return tag.RowsAffected(), err
 }
 
-func (s session) Ask(ctx context.Context, statement string) (string, error) {
+func (s Session) Ask(ctx context.Context, statement string) (string, error) {
 	var text sql.NullString
-	err := s.conn.QueryRow(ctx, statement, pgx.QueryExecModeExec).Scan(&text)
+	err := s.Pgx.QueryRow(ctx, statement, pgx.QueryExecModeExec).Scan(&text)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", nil
 	}
@@ -33,19 +33,19 @@ func (s session) Ask(ctx context.Context, statement string) (string, error) {
 }
 
 // Queue implements [branch.Pipeline]. The pool closes a connection that comes back with an open transaction.
-func (s session) Queue(ctx context.Context, before, statement, after string, args ...string) error {
+func (s Session) Queue(ctx context.Context, before, statement, after string, args ...string) error {
 	var bind pgproto3.Bind
 	for _, arg := range args {
 		bind.Parameters = append(bind.Parameters, []byte(arg))
 	}
-	if s.conn.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
-		prepared, err := s.conn.Prepare(ctx, statement, statement) // once for each connection
+	if s.Pgx.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
+		prepared, err := s.Pgx.Prepare(ctx, statement, statement) // once for each connection
 		if err != nil {
 			return err
 		}
 		bind.PreparedStatement = prepared.Name
 	}
-	buffer := s.conn.PgConn().Frontend()
+	buffer := s.Pgx.PgConn().Frontend()
 	queue := func(text string, bind pgproto3.Bind) {
 		if bind.PreparedStatement == "" {
 			buffer.SendParse(&pgproto3.Parse{Query: text})
@@ -61,18 +61,18 @@ func (s session) Queue(ctx context.Context, before, statement, after string, arg
 }
 
 // Raw and Conn lead to the connection in the same way as with database/sql.
-func (s session) Raw(f func(any) error) error { return f(s) }
-func (s session) Conn() *pgx.Conn             { return s.conn }
+func (s Session) Raw(f func(any) error) error { return f(s) }
+func (s Session) Conn() *pgx.Conn             { return s.Pgx }
 
-func (s session) Key() any { return s.conn }
+func (s Session) Key() any { return s.Pgx }
 
-func (s session) Release(keep bool) {
+func (s Session) Release(keep bool) {
 	if !keep {
 		ctx, cancel := context.WithTimeout(context.Background(), branch.CleanUp)
 		defer cancel()
-		_ = s.conn.Close(ctx)
+		_ = s.Pgx.Close(ctx)
 	}
-	if s.pooled != nil {
-		s.pooled.Release()
+	if s.Pooled != nil {
+		s.Pooled.Release()
 	}
 }

@@ -1,4 +1,4 @@
-package triumvirtest
+package fake
 
 import (
 	"cmp"
@@ -28,7 +28,7 @@ func (f *Fake) Fire(kind, schedule string) *triumvir.SagaHandle {
 	if key == "" {
 		f.t.Fatalf("triumvirtest: there is no schedule %s/%s", kind, schedule)
 	}
-	return f.Client.Saga(kind).Handle(key)
+	return f.client.Saga(kind).Handle(key)
 }
 
 // atSchedules answers the requests below /v1/schedules.

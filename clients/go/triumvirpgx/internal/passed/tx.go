@@ -1,4 +1,4 @@
-package triumvirpgx
+package passed
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
 
 // tx is the application's handle for a block, or for a savepoint in it.
@@ -59,7 +60,7 @@ func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, erro
 	rows, err := call(ctx, t, sql, func() (pgx.Rows, error) { return t.inner().Query(ctx, sql, args...) })
 	if rows == nil {
 		// Callers of pgx may leave the error to the rows.
-		return &storedRows{err: err}, err
+		return &pgxconn.Rows{Failure: err}, err
 	}
 	return rows, err
 }
@@ -67,13 +68,13 @@ func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, erro
 func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	row, err := call(ctx, t, sql, func() (pgx.Row, error) { return t.inner().QueryRow(ctx, sql, args...), nil })
 	if err != nil {
-		return firstRow{&storedRows{err: err}}
+		return pgxconn.FirstRow{Rows: &pgxconn.Rows{Failure: err}}
 	}
 	return row
 }
 
 func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
-	results, err := call(ctx, t, firstOf(batch), func() (pgx.BatchResults, error) {
+	results, err := call(ctx, t, pgxconn.FirstOf(batch), func() (pgx.BatchResults, error) {
 		for _, query := range batch.QueuedQueries {
 			if err := t.block.branch.Check(query.SQL); err != nil {
 				return nil, err
@@ -82,7 +83,7 @@ func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 		return t.inner().SendBatch(ctx, batch), nil
 	})
 	if err != nil {
-		return &storedBatch{err: err}
+		return &pgxconn.Batch{Failure: err}
 	}
 	return results
 }
@@ -112,12 +113,12 @@ func (t *tx) Conn() *pgx.Conn {
 		defer b.mu.Unlock()
 		b.lend()
 	}
-	return t.block.conn
+	return t.block.Pgx
 }
 
 // lend is called before the application sends statements unseen. It needs the lock.
 func (b *block) lend() {
-	if !b.hasEnded && !b.conn.PgConn().IsBusy() {
+	if !b.hasEnded && !b.Pgx.PgConn().IsBusy() {
 		_ = b.branch.Admit(b.ctx, "") // The branch keeps the error.
 	}
 }

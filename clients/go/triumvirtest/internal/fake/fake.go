@@ -1,0 +1,251 @@
+// Package fake has the methods and the types of triumvirtest.Fake. It gets no new features.
+package fake
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/branch"
+)
+
+// A Fake is a cluster inside the test's process.
+//
+// Each branch is an ordinary transaction that keeps its connection until the commit, so no database needs prepared
+// transactions. The client refuses the same mistakes. Parts are recorded, but not run. Isolation levels are ignored,
+// and a deferred constraint can fail after another database has committed.
+//
+// Sagas run without pauses between attempts: see [Fake.Run]. A step that no retry policy limits is stuck after 20
+// failures, and [triumvir.SagaHandle.Wait] fails for a stuck saga. Local steps write no markers. AtOnce and
+// PerSecond are ignored, and a schedule needs [Fake.Fire].
+//
+// The skipped pauses count towards a Deadline. No attempt is ever taken back. The fake refuses what feature level 11 and
+// later ones have added.
+type Fake struct {
+	*fakeCluster
+	client *triumvir.Client
+}
+
+// A Commit is a committed transaction.
+type Commit struct {
+	ID    string
+	Parts map[string]map[string]json.RawMessage // by participant, with the fields of the HTTP API
+}
+
+// A Point is where [Fake.Fail] makes a transaction fail.
+type Point int
+
+const (
+	AtBegin   Point = iota // before the work, for example with triumvir.ErrUnavailable
+	AtPrepare              // when the work in a database is prepared
+	AtCommit               // before the decision, for example with triumvir.ErrConflict
+	AtAnswer               // after the commit. Any error becomes triumvir.ErrUnknown
+)
+
+// New is called by triumvirtest.NewFake.
+func New(t testing.TB) (*Fake, *triumvir.Client) {
+	t.Helper()
+	f := &fakeCluster{
+		fields:   []string{"prepared", "sql", "publish", "request", "operations"},
+		failures: map[Point][]error{}, outcomes: map[string]triumvir.Outcome{}, held: map[string]map[string]func(bool) error{},
+		holders: map[branch.Message]*branch.Branch{}, kinds: map[string]*kind{}, onIdle: map[string]func(){}, t: t,
+		now: time.Now().UnixMilli(),
+	}
+	client, err := triumvir.New(triumvir.Config{Transport: f})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for id := range f.held {
+			f.abort(id)
+		}
+	})
+	return &Fake{f, client}, client
+}
+
+// Fail makes the next transaction that reaches the point fail once.
+func (f *Fake) Fail(at Point, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.failures[at] = append(f.failures[at], err)
+}
+
+// Allow accepts fields in the parts of your own participants. Other unknown fields are refused as misspelt.
+func (f *Fake) Allow(fields ...string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.fields = append(f.fields, fields...)
+}
+
+// Committed returns the committed transactions that have done something, in their order.
+func (f *Fake) Committed() []Commit {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.committed)
+}
+
+// Started returns the inputs of the started sagas, by KIND/KEY.
+func (f *Fake) Started() map[string]json.RawMessage {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	started := map[string]json.RawMessage{}
+	for _, s := range f.sagas {
+		if f.hasStarted(s) {
+			started[s.name] = s.Input
+		}
+	}
+	return started
+}
+
+// fakeCluster is the side that the client uses.
+type fakeCluster struct {
+	t         testing.TB
+	mu        sync.Mutex
+	fields    []string
+	begun     int
+	committed []Commit
+	relayed   []Row
+	failures  map[Point][]error
+	outcomes  map[string]triumvir.Outcome
+	held      map[string]map[string]func(commit bool) error // by id and participant
+	holders   map[branch.Message]*branch.Branch
+	sagas     []*saga // in the order of their starts
+	kinds     map[string]*kind
+	onIdle    map[string]func() // by the name of the worker
+	now       int64             // in Unix milliseconds
+	claimed   int               // how many plans and attempts workers have given or taken
+}
+
+type fakeStart struct {
+	Input       json.RawMessage
+	Transaction string
+}
+
+type document = map[string]any
+
+func (f *fakeCluster) commit(id string, parts []map[string]json.RawMessage) error {
+	commit := Commit{id, map[string]map[string]json.RawMessage{}}
+	for _, part := range parts {
+		commit.Parts[strings.Trim(string(part["at"]), `"`)] = part
+		delete(part, "at")
+	}
+	err := f.check(commit)
+	for _, name := range slices.Sorted(maps.Keys(f.held[id])) {
+		if err == nil {
+			err = f.held[id][name](true)
+			delete(f.held[id], name)
+		}
+	}
+	if err != nil {
+		f.abort(id)
+	} else {
+		f.outcomes[id], f.committed = triumvir.Committed, append(f.committed, commit)
+		delete(f.held, id)
+		f.endSignals(id)
+	}
+	if errors.Is(err, triumvir.ErrUnknown) || err == nil && f.reach(AtAnswer) != nil {
+		return &triumvir.UnknownError{ID: id}
+	}
+	return err
+}
+
+// check refuses what a cluster would refuse.
+func (f *fakeCluster) check(commit Commit) error {
+	if f.outcomes[commit.ID] == triumvir.Aborted {
+		return refused("transaction %s is aborted", commit.ID)
+	}
+	for name := range f.held[commit.ID] {
+		if commit.Parts[name]["prepared"] == nil {
+			return refused("work is prepared at %s, but the transaction lacks Add(%[1]q, triumvir.Prepared())", name)
+		}
+	}
+	for name, part := range commit.Parts {
+		for field := range part {
+			if !slices.Contains(f.fields, field) {
+				return refused("%s: unknown field %q. If the participant is your own, call Fake.Allow", name, field)
+			}
+		}
+	}
+	if err := f.checkSignals(commit.ID); err != nil {
+		return err
+	}
+	return f.reach(AtCommit)
+}
+
+func (f *fakeCluster) abort(id string) {
+	for _, end := range f.held[id] {
+		_ = end(false) // If this fails, the connection is closed.
+	}
+	delete(f.held, id)
+	f.outcomes[id] = triumvir.Aborted
+	f.endSignals(id)
+	maps.DeleteFunc(f.holders, func(_ branch.Message, holder *branch.Branch) bool { return holder.Txn == id })
+	f.sagas = slices.DeleteFunc(f.sagas, func(s *saga) bool { return s.Transaction == id })
+}
+
+func (f *fakeCluster) reach(at Point) (err error) {
+	if failures := f.failures[at]; len(failures) > 0 {
+		err, f.failures[at] = failures[0], failures[1:]
+	}
+	return err
+}
+
+// Take is for the client.
+func (f *fakeCluster) Take(b *branch.Branch) (bool, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	holder := f.holders[*b.Message]
+	if holder == nil {
+		f.holders[*b.Message] = b
+	} else if f.outcomes[holder.Txn] == triumvir.Committed {
+		return false, b.Message.AlreadyDone()
+	}
+	return holder == nil, nil
+}
+
+// Drop is for the client.
+func (f *fakeCluster) Drop(b *branch.Branch) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if b.HasOnce && f.holders[*b.Message] == b {
+		delete(f.holders, *b.Message)
+	}
+}
+
+// Hold is for the client.
+func (f *fakeCluster) Hold(b *branch.Branch, end func(commit bool) error) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.outcomes[b.Txn] != "" || f.held[b.Txn][b.Participant] != nil {
+		return refused("transaction %s has ended, or has its work at %s already", b.Txn, b.Participant)
+	}
+	if err := f.reach(AtPrepare); err != nil {
+		return err
+	}
+	if f.held[b.Txn] == nil {
+		f.held[b.Txn] = map[string]func(bool) error{}
+	}
+	f.held[b.Txn][b.Participant] = end
+	return nil
+}
+
+const (
+	codeUnknownSaga  = "TV0063"
+	codeSagaConflict = "TV0064"
+	codeNotNow       = "TV0065"
+)
+
+func refused(format string, args ...any) error { return refusedWith("", format, args...) }
+
+func refusedWith(code, format string, args ...any) error {
+	return &triumvir.RefusedError{Code: code, Reason: fmt.Sprintf(format, args...)}
+}
