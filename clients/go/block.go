@@ -5,6 +5,7 @@ import (
 	"database/sql"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/ledger"
 )
 
 // A BlockOption is an option of [Transaction.In] and [Transaction.At].
@@ -69,8 +70,13 @@ func Savepoint() BlockOption {
 }
 
 // begin begins a branch, and makes it the holder of its message.
-func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
-	if !b.IsLocal {
+func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.Conn, driver any) (err error) {
+	switch isOuter := ledger.IsOuter(driver); {
+	case isOuter && t.client.testLedger == nil:
+		return mistakef("%s: the result of WrapTx works only with a client of triumvirtest.NewServer", b.Participant)
+	case isOuter:
+		t.client.testLedger.Enter(b)
+	case !b.IsLocal:
 		if b.Database, err = t.client.database(ctx, b.Participant); err != nil {
 			return err
 		}

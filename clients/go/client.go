@@ -11,7 +11,7 @@
 //	})
 //
 // It imports only the standard library. The packages triumvirpgx and triumvirgorm add pgx and GORM, and triumvirtest
-// has a fake and a local cluster.
+// runs a server for tests.
 package triumvir
 
 import (
@@ -25,6 +25,7 @@ import (
 
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/ledger"
 	"triumvir.dev/triumvir/internal/pools"
 )
 
@@ -53,19 +54,20 @@ type Config struct {
 	//
 	//	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(header))
 	Trace func(ctx context.Context, header http.Header)
-	// Transport replaces the connections to the cluster in tests, usually with a triumvirtest.Fake. It must not retry.
+	// Transport replaces the connections to the cluster in tests. It must not retry.
 	Transport http.RoundTripper
 }
 
 // A Client talks to one cluster. It is safe for concurrent use.
 type Client struct {
-	link      *cluster.Link
-	retryOn   func(error) bool
-	fake      branch.Fake
-	drivers   map[string]Driver
-	databases sync.Map // those that were up at the last question
-	holders   pools.Holders
-	aborts    abortCounts
+	link       *cluster.Link
+	retryOn    func(error) bool
+	fake       branch.Fake
+	testLedger *ledger.Ledger // if its replica is a triumvirtest.Server
+	drivers    map[string]Driver
+	databases  sync.Map // those that were up at the last question
+	holders    pools.Holders
+	aborts     abortCounts
 }
 
 // New checks the settings. The client connects when it is used.
@@ -85,6 +87,9 @@ func New(config Config) (c *Client, err error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if found, ok := ledger.Servers.Load(c.link.Addresses()); ok && c.fake == nil {
+		c.testLedger = found.(*ledger.Ledger)
 	}
 	return c, nil
 }

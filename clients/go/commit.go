@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"triumvir.dev/triumvir/internal/branch"
@@ -62,6 +63,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	if err := t.prepare(ctx); err != nil {
 		return err
 	}
+	maps.DeleteFunc(t.parts, func(name string, _ fields) bool { return t.isSavepointAt(name) })
 	defer t.openSpares(ctx)()
 	results, err = t.client.commit(ctx, t)
 	if doubt := as[*UnknownError](err); doubt != nil && doubt.Answer == nil {
@@ -135,6 +137,7 @@ func (t *Transaction) abort(ctx context.Context, cause error) (Outcome, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(patience, branch.CleanUp))
 	defer cancel()
 	own, named := set(t.prepared), set(t.prepared, t.preparedParts())
+	own, named = slices.DeleteFunc(own, t.isSavepointAt), slices.DeleteFunc(named, t.isSavepointAt)
 	outcome, err := t.client.abort(ctx, t.id, named, patience, step)
 	if errors.Is(err, ErrRefused) && len(named) > len(own) {
 		// One of the names that were given to Add may be wrong.

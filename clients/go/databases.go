@@ -105,12 +105,13 @@ func (t *Transaction) countAdditions() int {
 
 // branchFor returns the branch in a registered database, and begins it at the first call.
 func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOption) (shared *branch.Shared, err error) {
+	var d Driver
 	what, isNew := "the work at "+b.Participant, false
 	err = t.change(what, func() error {
 		if err := b.apply(options); err != nil {
 			return err
 		}
-		d := t.drivers[b.Participant]
+		d = t.drivers[b.Participant]
 		switch shared = t.branches[b.Participant]; {
 		case t.localAt != "" && b.HasOnce:
 			return t.notLocal("Once")
@@ -155,7 +156,7 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		}
 	}()
 	err = tasks.ErrInterrupted
-	return shared, t.begin(ctx, &b.Branch, &shared.Plain)
+	return shared, t.begin(ctx, &b.Branch, &shared.Plain, d)
 }
 
 // seal ends the work in the registered databases, and adds their parts. It needs the lock.

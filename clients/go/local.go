@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/ledger"
 	"triumvir.dev/triumvir/internal/worker"
 )
 
@@ -25,11 +26,11 @@ type store struct {
 	isSweeping atomic.Bool
 }
 
-// storesOf returns none for the fake, which needs no markers, and works with any database.
+// storesOf returns none for the fake or inside a test's transaction. Those need no markers, and work with any database.
 func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
 	stores := map[string]*store{}
 	for _, step := range steps {
-		if d := s.client.drivers[step.database]; d != nil && s.client.fake == nil {
+		if d := s.client.drivers[step.database]; d != nil && s.client.fake == nil && !ledger.IsOuter(d) {
 			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: sourceOf(d).Acquire}}
 		}
 	}
@@ -87,9 +88,7 @@ func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, e
 			return found, err
 		}
 	}
-	if local.Close != nil {
-		err = Refuse(*local.Close)
-	} else if err = r.workLocal(ctx); err == nil {
+	if err = r.workLocal(ctx); err == nil {
 		return r.commitLocal(ctx, store, marker)
 	}
 	if t.refuses(err) && local.RefusalUndoes {

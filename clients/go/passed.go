@@ -43,7 +43,7 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 }
 
 func (t *Transaction) runBlock(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
-	if err := t.begin(ctx, b, conn); err != nil {
+	if err := t.begin(ctx, b, conn, passed.DriverOf(conn)); err != nil {
 		return err
 	}
 	if err := b.Work(ctx); err != nil {

@@ -14,7 +14,8 @@ import (
 )
 
 // How long a claim waits. A worker that stops awaits the answer: a lost attempt would hold its saga for a while.
-const claimWait = time.Second
+// With a test server it is short, so that no test waits for its workers.
+const claimWait, testClaimWait = time.Second, 50 * time.Millisecond
 
 // Work runs steps, through any outage, error or panic. When ctx ends, it waits for the running steps, and returns nil.
 // It does not wait for a function that outlasts its attempt.
@@ -32,6 +33,9 @@ func (s *Saga) Work(ctx context.Context, plan Plan) error {
 	}
 	if body.Worker, body.LeaseMillis = "", 0; !body.needsLevelNine() {
 		w.OlderBody = jsontext.Must(body)
+	}
+	if s.client.testLedger != nil {
+		w.ClaimWait = testClaimWait
 	}
 	return public(w.Work(Independent(ctx)))
 }
@@ -94,6 +98,9 @@ func (r *stepRun) decide(ctx context.Context) (err error) {
 
 // work is the [Work] of the attempt's transaction.
 func (r *stepRun) work(_ context.Context, t *Transaction) error {
+	if r.Local != nil && r.Local.Close != nil {
+		return Refuse(*r.Local.Close)
+	}
 	if err := r.CheckHung(); err != nil {
 		return err
 	}

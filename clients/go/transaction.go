@@ -219,6 +219,16 @@ func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage
 	t.mu.Unlock()
 	t.closeBranches(ctx)
 	t.needs.Close()
+	if held := t.client.testLedger; held != nil && !t.isForeign {
+		if err := held.End(t.id, as == committed); err != nil {
+			t.client.link.Log().ErrorContext(ctx, "triumvir: a savepoint in the test's transaction cannot be ended", "id", t.id, "error", err)
+		}
+	}
+}
+
+// isSavepointAt reports whether the work there is inside a test's transaction. The cluster does not learn of that.
+func (t *Transaction) isSavepointAt(participant string) bool {
+	return t.client.testLedger.HasEntered(t.id, participant)
 }
 
 func (t *Transaction) closeBranches(ctx context.Context) {

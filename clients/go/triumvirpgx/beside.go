@@ -5,13 +5,20 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
 
+// A loan is a connection of a pool, or the transaction of a test.
+type loan interface {
+	plain
+	Conn() *pgx.Conn
+	// Release may be called twice.
+	Release()
+}
+
 // borrowed is a connection for one call. Like the pool, it releases the connection when the result is closed.
-type borrowed struct{ conn *pgxpool.Conn }
+type borrowed struct{ conn loan }
 
 func (b borrowed) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	defer b.conn.Release()
@@ -47,7 +54,7 @@ func (b borrowed) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, e
 
 type borrowedRows struct {
 	pgx.Rows
-	conn *pgxpool.Conn
+	conn loan
 }
 
 func (r borrowedRows) Close() {
@@ -65,7 +72,7 @@ func (r borrowedRows) Next() bool {
 
 type borrowedBatch struct {
 	pgx.BatchResults
-	conn *pgxpool.Conn
+	conn loan
 }
 
 func (b borrowedBatch) Close() error {
@@ -75,7 +82,7 @@ func (b borrowedBatch) Close() error {
 
 type borrowedTx struct {
 	pgx.Tx
-	conn *pgxpool.Conn
+	conn loan
 }
 
 func (t borrowedTx) Commit(ctx context.Context) error {

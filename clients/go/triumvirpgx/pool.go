@@ -16,10 +16,13 @@ import (
 
 // A Pool is a pool of pgx that finds the transaction in the context of each call. Its methods are those of
 // [pgxpool.Pool], and include the interface of sqlc.
-type Pool struct{ pool *pgxpool.Pool }
+type Pool struct {
+	pool  *pgxpool.Pool
+	outer chan pgx.Tx // in its place after WrapTx. It is empty while the transaction is lent
+}
 
 // Wrap is [triumvir.Wrap] for pgx. Register its result in [triumvir.Config].Databases.
-func Wrap(pool *pgxpool.Pool) *Pool { return &Pool{pool} }
+func Wrap(pool *pgxpool.Pool) *Pool { return &Pool{pool: pool} }
 
 var levels = map[pgx.TxIsoLevel]sql.IsolationLevel{
 	pgx.ReadUncommitted: sql.LevelReadCommitted, pgx.ReadCommitted: sql.LevelReadCommitted,
@@ -28,15 +31,22 @@ var levels = map[pgx.TxIsoLevel]sql.IsolationLevel{
 
 // Acquire makes the pool a [triumvir.Driver]. Applications do not call it.
 func (p *Pool) Acquire(ctx context.Context) (triumvir.Conn, error) {
-	branch.SetGauge(ctx, func() bool {
-		stat := p.pool.Stat()
-		return stat.AcquiredConns() >= stat.MaxConns()
-	})
-	pooled, err := p.pool.Acquire(ctx)
+	pooled, err := p.borrow(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return pgxconn.Session{Pgx: pooled.Conn(), Pooled: pooled}, nil
+}
+
+func (p *Pool) borrow(ctx context.Context) (loan, error) {
+	if p.outer != nil {
+		return p.borrowOuter(ctx)
+	}
+	branch.SetGauge(ctx, func() bool {
+		stat := p.pool.Stat()
+		return stat.AcquiredConns() >= stat.MaxConns()
+	})
+	return p.pool.Acquire(ctx)
 }
 
 // querier is what the pool and a handle have in common.
@@ -65,10 +75,10 @@ type plain interface {
 }
 
 func (p *Pool) outside(ctx context.Context) (plain, error) {
-	if branch.Blocker(ctx, p) == nil {
+	if p.outer == nil && branch.Blocker(ctx, p) == nil {
 		return p.pool, nil
 	}
-	conn, err := branch.AcquireBeside(ctx, p, p.pool.Acquire)
+	conn, err := branch.AcquireBeside(ctx, p, p.borrow)
 	return borrowed{conn}, err
 }
 

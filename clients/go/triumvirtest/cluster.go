@@ -1,12 +1,9 @@
-// Package triumvirtest has a local cluster and a fake one, for the tests of applications.
 package triumvirtest
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -40,8 +37,7 @@ type LocalCluster struct {
 	lease     net.Listener
 	directory string
 	databases []string
-	dev       *exec.Cmd
-	input     io.Closer
+	dev       process
 	showToken func()
 }
 
@@ -78,39 +74,18 @@ func (c *LocalCluster) start(ctx context.Context, participants map[string]string
 	if c.directory, err = os.MkdirTemp("", "triumvir-"); err != nil {
 		return err
 	}
-	log, err := os.Create(filepath.Join(c.directory, "dev.log"))
-	if err != nil {
-		return err
-	}
-	defer log.Close()
 	data := filepath.Join(c.directory, "data")
 	dev := exec.Command("sh", "-c", guard, "sh", program, "dev", "--port", strconv.Itoa(c.port), "--data", data)
+	var options []Option
 	for name, what := range participants {
-		dev.Args = append(dev.Args, "--participant", name+"="+what)
+		options = append(options, Participant(name, what))
 	}
 	for name, destinations := range outboxes {
-		dev.Args = append(dev.Args, "--outbox", name+"="+strings.Join(destinations, ","))
+		options = append(options, Outbox(name, destinations...))
 	}
-	// There it remembers which directory has last used a database. This one does not stay.
-	dev.Env, dev.Stderr = append(environment(), "XDG_STATE_HOME="+c.directory), log
-	if c.input, err = dev.StdinPipe(); err != nil {
-		return err
-	}
-	output, err := dev.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := dev.Start(); err != nil {
-		return err
-	}
-	c.dev = dev
-	defer context.AfterFunc(ctx, func() { c.input.Close() })()
 	// It prints its guide when the cluster is ready.
-	if !bufio.NewScanner(output).Scan() && ctx.Err() == nil {
-		text, _ := os.ReadFile(log.Name())
-		return errors.New(string(text))
-	}
-	return ctx.Err()
+	_, err = c.dev.start(ctx, c.directory, dev, options)
+	return err
 }
 
 // findPorts looks below the ports that the system gives to connections. The cluster binds its own only later, so it
@@ -139,10 +114,8 @@ func (c *LocalCluster) Close() (err error) {
 	for _, name := range c.databases {
 		err = errors.Join(err, c.drain(name))
 	}
-	if c.databases = nil; c.dev != nil {
-		c.input.Close()
-		_ = c.dev.Wait() // It was told to stop.
-	}
+	c.databases = nil
+	_ = c.dev.stop() // Its status is that of a signal.
 	if c.lease != nil {
 		c.lease.Close()
 	}
@@ -161,11 +134,6 @@ func (c *LocalCluster) drain(name string) error {
 		return fmt.Errorf("triumvirtest: work may stay prepared at %s: %w: %s", name, err, output)
 	}
 	return nil
-}
-
-// environment lacks the settings for another cluster.
-func environment() []string {
-	return slices.DeleteFunc(os.Environ(), regexp.MustCompile("^TRIUMVIR_(TLS|CREDENTIALS|REPLICAS)=").MatchString)
 }
 
 func addresses(first int) (three []string) {

@@ -60,6 +60,7 @@ type Branch struct {
 	Cluster          Cluster
 	IsPrompt         bool // whether the commit request follows PREPARE at once
 	IsLocal          bool // whether it is a local step, which commits with a marker
+	IsSavepoint      bool // whether its connection is a transaction that a test rolls back
 
 	IsOwn    bool   // whether the connection is the application's, and goes to no pool
 	Unfence  string // undoes what Conn.Begin has set in the session
@@ -84,7 +85,7 @@ type Branch struct {
 func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 	switch {
 	case b.Fake != nil:
-		b.dialect = &local{Branch: b}
+		b.dialect = &unprepared{Branch: b}
 	case b.IsLocal && b.Kind == "postgres":
 		b.dialect = markedPostgres{postgres{b}}
 	case b.IsLocal:

@@ -123,7 +123,7 @@ func (e *Exchange) UnlessInDoubt(err error) error {
 func (l *Link) givenUp(e *Exchange, why string) error {
 	if e.Call != CallClaim && e.Call != CallRenew {
 		l.clock.Store(nil)
-		why = fmt.Sprintf("none of the replicas %s could answer in time: %s", strings.Join(l.replicas.given, ", "), why)
+		why = fmt.Sprintf("none of the replicas %s could answer in time: %s", l.Addresses(), why)
 	}
 	if e.Call == CallAbort {
 		return &Error{Kind: ErrUnknown, Txn: e.Txn, Text: why, Reason: e.lastReason}

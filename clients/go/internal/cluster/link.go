@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -74,6 +75,9 @@ func (l *Link) Close() {
 
 // Log returns the application's logger.
 func (l *Link) Log() *slog.Logger { return cmp.Or(l.Logger, slog.Default()) }
+
+// Addresses returns those of all replicas as one text.
+func (l *Link) Addresses() string { return strings.Join(l.replicas.given, ", ") }
 
 // ForgetClock makes the next id come from the cluster.
 func (l *Link) ForgetClock() { l.clock.Store(nil) }

@@ -23,6 +23,16 @@ type SQL struct {
 	proxy  sqlproxy.Conn
 }
 
+// DriverOf returns the driver of a block's pool, or nil if that is none of database/sql.
+func DriverOf(conn branch.Conn) any {
+	if s, ok := conn.(*SQL); ok {
+		if pool, _ := s.Pool(); pool != nil {
+			return pool.Driver()
+		}
+	}
+	return nil
+}
+
 func (s *SQL) Acquire(ctx context.Context, b *branch.Branch) error {
 	pool, err := s.Pool()
 	if err != nil {

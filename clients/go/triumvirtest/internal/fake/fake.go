@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/ledger"
 )
 
 // A Fake is a cluster inside the test's process.
@@ -54,8 +54,8 @@ func New(t testing.TB) (*Fake, *triumvir.Client) {
 	t.Helper()
 	f := &fakeCluster{
 		fields:   []string{"prepared", "sql", "publish", "request", "operations"},
-		failures: map[Point][]error{}, outcomes: map[string]triumvir.Outcome{}, held: map[string]map[string]func(bool) error{},
-		holders: map[branch.Message]*branch.Branch{}, kinds: map[string]*kind{}, onIdle: map[string]func(){}, t: t,
+		failures: map[Point][]error{}, outcomes: map[string]triumvir.Outcome{}, ledger: ledger.New(),
+		kinds: map[string]*kind{}, onIdle: map[string]func(){}, t: t,
 		now: time.Now().UnixMilli(),
 	}
 	client, err := triumvir.New(triumvir.Config{Transport: f})
@@ -65,7 +65,7 @@ func New(t testing.TB) (*Fake, *triumvir.Client) {
 	t.Cleanup(func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		for id := range f.held {
+		for _, id := range f.ledger.Unfinished() {
 			f.abort(id)
 		}
 	})
@@ -116,8 +116,7 @@ type fakeCluster struct {
 	relayed   []Row
 	failures  map[Point][]error
 	outcomes  map[string]triumvir.Outcome
-	held      map[string]map[string]func(commit bool) error // by id and participant
-	holders   map[branch.Message]*branch.Branch
+	ledger    *ledger.Ledger
 	sagas     []*saga // in the order of their starts
 	kinds     map[string]*kind
 	onIdle    map[string]func() // by the name of the worker
@@ -139,17 +138,13 @@ func (f *fakeCluster) commit(id string, parts []map[string]json.RawMessage) erro
 		delete(part, "at")
 	}
 	err := f.check(commit)
-	for _, name := range slices.Sorted(maps.Keys(f.held[id])) {
-		if err == nil {
-			err = f.held[id][name](true)
-			delete(f.held[id], name)
-		}
+	if err == nil {
+		err = f.ledger.End(id, true)
 	}
 	if err != nil {
 		f.abort(id)
 	} else {
 		f.outcomes[id], f.committed = triumvir.Committed, append(f.committed, commit)
-		delete(f.held, id)
 		f.endSignals(id)
 	}
 	if errors.Is(err, triumvir.ErrUnknown) || err == nil && f.reach(AtAnswer) != nil {
@@ -163,7 +158,7 @@ func (f *fakeCluster) check(commit Commit) error {
 	if f.outcomes[commit.ID] == triumvir.Aborted {
 		return refused("transaction %s is aborted", commit.ID)
 	}
-	for name := range f.held[commit.ID] {
+	for _, name := range f.ledger.Held(commit.ID) {
 		if commit.Parts[name]["prepared"] == nil {
 			return refused("work is prepared at %s, but the transaction lacks Add(%[1]q, triumvir.Prepared())", name)
 		}
@@ -182,13 +177,9 @@ func (f *fakeCluster) check(commit Commit) error {
 }
 
 func (f *fakeCluster) abort(id string) {
-	for _, end := range f.held[id] {
-		_ = end(false) // If this fails, the connection is closed.
-	}
-	delete(f.held, id)
+	_ = f.ledger.End(id, false) // If this fails, the connection is closed.
 	f.outcomes[id] = triumvir.Aborted
 	f.endSignals(id)
-	maps.DeleteFunc(f.holders, func(_ branch.Message, holder *branch.Branch) bool { return holder.Txn == id })
 	f.sagas = slices.DeleteFunc(f.sagas, func(s *saga) bool { return s.Transaction == id })
 }
 
@@ -200,42 +191,22 @@ func (f *fakeCluster) reach(at Point) (err error) {
 }
 
 // Take is for the client.
-func (f *fakeCluster) Take(b *branch.Branch) (bool, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	holder := f.holders[*b.Message]
-	if holder == nil {
-		f.holders[*b.Message] = b
-	} else if f.outcomes[holder.Txn] == triumvir.Committed {
-		return false, b.Message.AlreadyDone()
-	}
-	return holder == nil, nil
-}
+func (f *fakeCluster) Take(b *branch.Branch) (bool, error) { return f.ledger.Take(b) }
 
 // Drop is for the client.
-func (f *fakeCluster) Drop(b *branch.Branch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if b.HasOnce && f.holders[*b.Message] == b {
-		delete(f.holders, *b.Message)
-	}
-}
+func (f *fakeCluster) Drop(b *branch.Branch) { f.ledger.Drop(b) }
 
 // Hold is for the client.
 func (f *fakeCluster) Hold(b *branch.Branch, end func(commit bool) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.outcomes[b.Txn] != "" || f.held[b.Txn][b.Participant] != nil {
+	if f.outcomes[b.Txn] != "" || slices.Contains(f.ledger.Held(b.Txn), b.Participant) {
 		return refused("transaction %s has ended, or has its work at %s already", b.Txn, b.Participant)
 	}
 	if err := f.reach(AtPrepare); err != nil {
 		return err
 	}
-	if f.held[b.Txn] == nil {
-		f.held[b.Txn] = map[string]func(bool) error{}
-	}
-	f.held[b.Txn][b.Participant] = end
-	return nil
+	return f.ledger.Hold(b, end)
 }
 
 const (
