@@ -101,7 +101,13 @@ async fn python() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn go() -> anyhow::Result<()> {
-    let machine = Machine::with(&["clients/answers.json", "clients/go"]).await?;
+    let machine = Machine::with(&[
+        "clients/answers.json",
+        "clients/statements.json",
+        "clients/workers.json",
+        "clients/go",
+    ])
+    .await?;
     machine
         .run("clone/clients/go", &["go", "test", "./..."])
         .await?;

@@ -156,7 +156,8 @@ func (s *Shared) checkLevel(ctx context.Context, level string) (err error) {
 			return s.Fail(err)
 		}
 	}
-	if !strings.EqualFold(has, level) {
+	// PostgreSQL runs read uncommitted as read committed.
+	if !strings.EqualFold(has, level) && !(level == "read uncommitted" && strings.EqualFold(has, "read committed")) {
 		return s.Refuse(strings.ToLower(fmt.Sprintf("the transaction has begun there with %s, and cannot change to %s", has, level)) +
 			". Give the level to its first block")
 	}

@@ -31,7 +31,7 @@ type Facts struct {
 	HasNowait   bool
 }
 
-// Read finds the facts. In MySQL it reads only the first statement, as Ends does, and counts the others.
+// Read finds the facts. In MySQL it takes only SetsSession and the count from statements after the first.
 func Read(text string, dialect Dialect) Facts {
 	facts := Facts{Ends: Ends(text, dialect)}
 	var head []string
@@ -40,17 +40,17 @@ func Read(text string, dialect Dialect) Facts {
 		if len(head) == 0 {
 			return
 		}
+		verb, name := verbOf(head)
+		isLocal := len(head) > 1 && (dialect == Postgres && head[1] == "local" || head[1] == "constraints" || head[1] == "statement")
+		facts.SetsSession = facts.SetsSession || verb == Set && !isLocal
 		if count++; dialect == MySQL && count > 1 {
 			return
 		}
-		verb, name := verbOf(head)
 		if count == 1 {
 			facts.Verb, facts.Name = verb, name
 		}
 		// END may be that of a function's body.
 		hasControl = hasControl || verb > Other && verb < Several && (verb != End || facts.Ends != None)
-		isLocal := len(head) > 1 && (dialect == Postgres && head[1] == "local" || head[1] == "constraints" || head[1] == "statement")
-		facts.SetsSession = facts.SetsSession || verb == Set && !isLocal
 		facts.MaySet = dialect == Postgres && (facts.MaySet || verb == Set || hasSetConfig)
 	}
 	for _, token := range Tokens(text, dialect) {
@@ -75,7 +75,7 @@ func verbOf(head []string) (Verb, string) {
 	has := func(word string) bool { return slices.Contains(head, word) }
 	switch {
 	case first == "begin" && !has("atomic"), first == "start" && has("transaction"):
-		for _, level := range []string{"read committed", "repeatable read", "serializable"} {
+		for _, level := range []string{"read uncommitted", "read committed", "repeatable read", "serializable"} {
 			if strings.Contains(strings.Join(head, " "), level) {
 				return Begin, level
 			}

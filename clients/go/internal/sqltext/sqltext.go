@@ -60,12 +60,17 @@ func ending(head [3]string, inFunction bool) Ending {
 
 func is(token, word string) bool { return len(token) == len(word) && strings.EqualFold(token, word) }
 
-// Tokens yields each word, quoted text and sign with its offset. It skips spaces and comments.
+// Tokens yields each word, quoted text and sign with its offset. It skips spaces, and the comments that no server executes.
 func Tokens(text string, dialect Dialect) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
-		for at := 0; at < len(text); {
+		for at, isExecuted := 0, false; at < len(text); {
 			size := blank(text[at:], dialect)
-			if size == 0 {
+			switch {
+			case dialect == MySQL && text[at] == '/' && executable.MatchString(text[at:]):
+				size, isExecuted = len(executable.FindString(text[at:])), true
+			case isExecuted && strings.HasPrefix(text[at:], "*/"):
+				size, isExecuted = len("*/"), false
+			case size == 0:
 				size = token(text[at:], dialect)
 				if !yield(at, text[at:at+size]) {
 					return
@@ -75,6 +80,8 @@ func Tokens(text string, dialect Dialect) iter.Seq2[int, string] {
 		}
 	}
 }
+
+var executable = regexp.MustCompile(`^/\*M?!\d*`)
 
 // blank returns the length of the space or comment with which text begins.
 func blank(text string, dialect Dialect) int {

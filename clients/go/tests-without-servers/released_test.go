@@ -1,0 +1,52 @@
+//go:build go1.25
+
+package tests
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/triumvirtest"
+)
+
+// The sentences here are those of released servers, and must never change.
+
+func TestTheReasonsOfProblems(t *testing.T) {
+	for _, c := range []struct {
+		status        int
+		given, detail string
+		reason, field string
+	}{
+		{400, "", "unknown field `claim`, expected `steps` or `within_millis` at line 1 column 8", "unknown-field", "claim"},
+		{400, "", "steps[0].kind: unknown variant `local`, expected one of `step`, `call`, `wait`", "unknown-variant", "local"},
+		{404, "", "/v1/schedules/order does not exist", "unknown-path", ""},
+		{400, "", "`result` has a duplicate key", "", ""},
+		{400, "of-a-later-server", "unknown field `claim`", "of-a-later-server", ""},
+	} {
+		_, err := throughGateway(t, triumvir.Config{}, func(passage) (int, string) {
+			return c.status, fmt.Sprintf(`{"retry": "no", "code": "TV0012", "reason": %q, "detail": %q}`, c.given, c.detail)
+		}).Saga("order").Schedules(t.Context())
+		refused := err.(*triumvir.RefusedError)
+		equal(t, []string{refused.ClusterReason, refused.Field}, []string{c.reason, c.field})
+	}
+}
+
+func TestAStuckSagaSaysWhetherItsStepTookEffect(t *testing.T) {
+	for stuck, want := range map[string]bool{`"no. The step itself has taken effect"`: true, `"no"`: false, `"no", "took_effect": true`: true} {
+		own := throughGateway(t, triumvir.Config{}, func(passage) (int, string) { return 200, `{"state": "stuck", "stuck": ` + stuck + `}` })
+		equal(t, must(own.Saga("order").Handle("1").Describe(t.Context())).TookEffect, want)
+	}
+}
+
+func TestTheFakeRefusesWhatIsNewer(t *testing.T) {
+	for path, body := range map[string]string{
+		"clock": "{}", "markers": "", "turns/1": "{}",
+		"claims/order/heartbeat": `{"number": 1}`, "transactions/1/abort": `{"step": {"took_effect": "why"}}`,
+	} {
+		request := httptest.NewRequest("POST", "/v1/"+path, strings.NewReader(body))
+		fails(t, errorOf(triumvirtest.NewFake(t).RoundTrip(request)), triumvir.ErrRefused, "triumvirtest.NewServer")
+	}
+}

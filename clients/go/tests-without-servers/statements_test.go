@@ -1,0 +1,57 @@
+//go:build go1.25
+
+package tests
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"testing"
+
+	"triumvir.dev/triumvir/internal/sqltext"
+)
+
+// A statementCase is one of the texts that all packages share. The file explains itself.
+type statementCase struct {
+	Name, Server, SQL, Savepoint, Isolation string
+	Kinds                                   []string
+}
+
+var verbs = map[string]sqltext.Verb{
+	"begin": sqltext.Begin, "commit": sqltext.End, "rollback": sqltext.End, "savepoint": sqltext.Savepoint,
+	"release": sqltext.Release, "rollback-to": sqltext.RollbackTo, "isolate": sqltext.SetTransaction,
+	"set-session": sqltext.Set, "set-local": sqltext.Set, "lock": sqltext.Lock,
+}
+
+func (c statementCase) check(t *testing.T, dialect sqltext.Dialect) {
+	facts, verb, read := sqltext.Read(c.SQL, dialect), verbs[c.Kinds[0]], c.Kinds
+	if dialect == sqltext.MySQL {
+		read = read[:1]
+	}
+	has := func(kinds ...string) bool {
+		return slices.ContainsFunc(read, func(kind string) bool { return slices.Contains(kinds, kind) })
+	}
+	if len(c.Kinds) > 1 && has("begin", "commit", "rollback", "savepoint", "release", "rollback-to") {
+		verb = sqltext.Several
+	}
+	equal(t, facts.Verb, verb)
+	equal(t, facts.Name, c.Savepoint+c.Isolation)
+	equal(t, facts.SetsSession, slices.Contains(c.Kinds, "set-session"))
+	equal(t, facts.Ends != sqltext.None, has("commit", "rollback", "other-end"))
+	if !has("other-end") {
+		equal(t, facts.Ends == sqltext.Rollback, has("rollback"))
+	}
+}
+
+func TestTheSharedStatements(t *testing.T) {
+	var shared struct{ Cases []statementCase }
+	ok(t, json.Unmarshal(must(os.ReadFile("../../statements.json")), &shared))
+	equal(t, len(shared.Cases) > 0, true)
+	for _, c := range shared.Cases {
+		for server, dialect := range map[string]sqltext.Dialect{"postgres": sqltext.Postgres, "mariadb": sqltext.MySQL} {
+			if c.Server == server || c.Server == "both" {
+				t.Run(server+"/"+c.Name, func(t *testing.T) { c.check(t, dialect) })
+			}
+		}
+	}
+}
