@@ -16,7 +16,8 @@ type futile struct{ error }
 
 func (f futile) Unwrap() error { return f.error }
 
-// tookEffect is the failure of a call or a local step whose commit request the cluster cannot read.
+// tookEffect is the failure of a call that has returned, or of a local step that has committed, whose result the
+// cluster cannot take.
 type tookEffect struct{ error }
 
 // abortFields returns the fields of an abort that say what the failure of an attempt means for its saga. It returns none
@@ -47,7 +48,7 @@ func (t *Transaction) abortFields(err error) (_ fields, isStuck bool) {
 	case errors.As(err, new(tookEffect)) && r.Level >= worker.LevelFields:
 		how = "took_effect"
 	case errors.As(err, new(tookEffect)):
-		how, err = "fatal", errors.New(released.SayTookEffect(err.Error()))
+		how, err = "fatal", errors.New(released.SayTookEffect(worker.Summary(err)))
 	case errors.As(err, new(futile)), errors.Is(err, ErrAlreadyDone), r.Failures >= 2 && branch.IsDuplicate(err):
 		how = "fatal"
 	}

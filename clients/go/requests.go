@@ -10,6 +10,7 @@ import (
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/released"
 )
 
 // Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
@@ -133,8 +134,8 @@ func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, e
 			return nil, &UnknownError{ID: t.id, Answer: a.Body, ClusterReason: a.Reason, message: a.Explain()}
 		}
 	}
-	if a.Code == cluster.CodeMalformed && (t.isCall || t.localAt != "") {
-		return nil, tookEffect{refusedf("the cluster refuses the commit request as malformed: %.200s", a.Detail)}
+	if (a.Reason == released.BadResult || a.Code == cluster.CodeMalformed) && (t.isCall || t.localAt != "") {
+		return nil, tookEffect{refusedf("the cluster refuses the commit request: %.200s", a.Detail)}
 	}
 	refused := refusalOf(a.Refusal())
 	refused.isConflict = a.Retry == "new-transaction"

@@ -134,7 +134,9 @@ func (r *stepRun) callStep() (_ json.RawMessage, err error) {
 		return nil, err
 	}
 	encoded, err := encodeData("the result", result, r.room())
-	if err != nil {
+	if err != nil && r.t.isCall {
+		return nil, tookEffect{err}
+	} else if err != nil {
 		return nil, futile{err}
 	}
 	return encoded, nil

@@ -4,6 +4,7 @@ package released
 
 import (
 	_ "embed"
+	"fmt"
 	"regexp"
 	"strings"
 )
@@ -13,6 +14,7 @@ const (
 	UnknownField   = "unknown-field"
 	UnknownVariant = "unknown-variant"
 	UnknownPath    = "unknown-path"
+	BadResult      = "bad-result"
 )
 
 // Markers is a copy of the answer to GET /v1/markers, which such a server lacks.
@@ -46,8 +48,9 @@ func Level(hasLease, hasVisit bool) int {
 	return 7
 }
 
-// SayTookEffect returns the text of a fatal failure that stands for the field took_effect.
-func SayTookEffect(why string) string { return why + tookEffect }
+// SayTookEffect returns the text of a fatal failure that stands for the field took_effect. It is so short that
+// nobody cuts its end off.
+func SayTookEffect(why string) string { return fmt.Sprintf("%.230s%s", why, tookEffect) }
 
 // SaysTookEffect reports whether the reason why a saga is stuck stands for the field took_effect.
 func SaysTookEffect(stuck string) bool { return strings.HasSuffix(stuck, tookEffect) }
