@@ -16,22 +16,32 @@ import (
 
 func TestTheReasonsOfProblems(t *testing.T) {
 	for _, c := range []struct {
-		status        int
-		given, detail string
-		reason, field string
+		status              int
+		code, given, detail string
+		reason, field       string
 	}{
-		{400, "", "unknown field `claim`, expected `steps` or `within_millis` at line 1 column 8", "unknown-field", "claim"},
-		{400, "", "steps[0].kind: unknown variant `local`, expected one of `step`, `call`, `wait`", "unknown-variant", "local"},
-		{404, "", "/v1/schedules/order does not exist", "unknown-path", ""},
-		{400, "", "`result` has a duplicate key", "", ""},
-		{400, "of-a-later-server", "unknown field `claim`", "of-a-later-server", ""},
+		{400, "TV0012", "", "unknown field `claim`, expected `steps` or `within_millis` at line 1 column 8", "unknown-field", "claim"},
+		{400, "TV0012", "", "steps[0].kind: unknown variant `local`, expected one of `step`, `call`, `wait`", "unknown-variant", "local"},
+		{404, "TV0012", "", "/v1/schedules/order does not exist", "unknown-path", ""},
+		{400, "TV0012", "", "`result` has a duplicate key", "bad-result", ""},
+		{400, "TV0012", "", "the body is no JSON", "", ""},
+		{429, "TV0065", "", "cart/1: its queue is full: it holds 256 signals with 64 KiB at most", "queue-full", ""},
+		{429, "TV0065", "", "cart/1: it is about to end, and the signal can only then start a new one", "saga-ending", ""},
+		{400, "TV0012", "of-a-later-server", "unknown field `claim`", "of-a-later-server", ""},
 	} {
 		_, err := throughGateway(t, triumvir.Config{}, func(passage) (int, string) {
-			return c.status, fmt.Sprintf(`{"retry": "no", "code": "TV0012", "reason": %q, "detail": %q}`, c.given, c.detail)
+			return c.status, fmt.Sprintf(`{"retry": "no", "code": %q, "reason": %q, "detail": %q}`, c.code, c.given, c.detail)
 		}).Saga("order").Schedules(t.Context())
 		refused := err.(*triumvir.RefusedError)
 		equal(t, []string{refused.ClusterReason, refused.Field}, []string{c.reason, c.field})
 	}
+}
+
+func TestTheReasonOfAProblemThatIsRetried(t *testing.T) {
+	_, err := throughGateway(t, triumvir.Config{Patience: 1}, func(passage) (int, string) {
+		return 503, `{"retry": "same-request", "code": "TV0001", "detail": "schedules: all replicas must be upgraded, and answer once"}`
+	}).Saga("order").Schedules(t.Context())
+	equal(t, err.(*triumvir.UnavailableError).ClusterReason, "feature-level")
 }
 
 func TestAStuckSagaSaysWhetherItsStepTookEffect(t *testing.T) {

@@ -268,5 +268,7 @@ func TestAKeyThatIsNotPlainReachesNoStatement(t *testing.T) {
 		status, body := p.forward()
 		return status, strings.ReplaceAll(body, `"key":"`, `"key":"it's`)
 	})
-	contains(t, w.failure(w.start(w.kind(local(returning(nil, nil))), "1")).Failed[0].Error, `cannot have "it's.* as its \{id\}`)
+	step := local(returning(nil, nil))
+	step.Retry = triumvir.Retry{Pause: time.Hour}
+	contains(t, w.failure(w.start(w.kind(step), "1")).Failed[0].Error, `cannot have "it's.* as its \{id\}`)
 }

@@ -33,6 +33,14 @@ func Reason(status int, code, detail string) (reason, field string) {
 		return "unknown-" + match[1], match[2]
 	case code == "TV0012" && strings.HasSuffix(detail, " does not exist"):
 		return UnknownPath, ""
+	case (code == "TV0012" || code == "TV0011") && strings.HasPrefix(detail, "`result`"):
+		return BadResult, ""
+	case code == "TV0065" && strings.HasSuffix(detail, ": its queue is full: it holds 256 signals with 64 KiB at most"):
+		return "queue-full", ""
+	case code == "TV0065" && strings.HasSuffix(detail, ": it is about to end, and the signal can only then start a new one"):
+		return "saga-ending", ""
+	case code == "TV0001" && strings.HasSuffix(detail, ": all replicas must be upgraded, and answer once"):
+		return "feature-level", ""
 	}
 	return "", ""
 }
