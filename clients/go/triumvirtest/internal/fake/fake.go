@@ -27,7 +27,13 @@ import (
 // PerSecond are ignored, and a schedule needs [Fake.Fire].
 //
 // The skipped pauses count towards a Deadline. No attempt is ever taken back. The fake refuses what feature level 11 and
-// later ones have added.
+// later ones have added. Time passes only with [Fake.Advance] and [Fake.RunFor].
+//
+// This lets the first commit fail, so that the work is retried:
+//
+//	fake := triumvirtest.NewFake(t)
+//	client, err := triumvir.New(triumvir.Config{Transport: fake, Databases: databases})
+//	fake.Fail(triumvirtest.AtCommit, triumvir.ErrConflict)
 type Fake struct {
 	*fakeCluster
 	client *triumvir.Client
