@@ -131,7 +131,7 @@ func (l *Link) givenUp(e *Exchange, why string) error {
 	return e.UnlessInDoubt(&Error{Kind: ErrUnavailable, Text: why + l.replicas.advice(), Reason: e.lastReason})
 }
 
-// ask sends the request once. It uses no http.Link, which would follow redirects.
+// ask sends the request once. It uses no http.Client, which would follow redirects.
 func (l *Link) ask(ctx context.Context, replica string, e *Exchange) (*Answer, error) {
 	timeout := answerTimeout
 	if e.Call == CallClaim {

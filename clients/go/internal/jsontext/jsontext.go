@@ -84,7 +84,7 @@ func checkShape(decoder *json.Decoder, depth int) error {
 	return err
 }
 
-// An exact encoder refuses what encoding/json would change silently.
+// An Exact encoder refuses what encoding/json would change silently.
 type Exact struct {
 	AllowsBytes bool // as base64, where Go decodes them again
 }

@@ -47,7 +47,7 @@ type Needs struct {
 
 	mu       sync.Mutex
 	demands  map[string]*demand
-	ranDry   bool
+	ranDry   bool // whether it has stopped waiting for a pool
 	isClosed bool
 }
 

@@ -4,13 +4,7 @@ use super::markdown::{block, text};
 use super::output;
 use crate::process::{self, root};
 
-const PACKAGES: [&str; 5] = [
-    ".",
-    "./triumvirpgx",
-    "./triumvirgorm",
-    "./triumvirtest",
-    "./triumvirtest/internal/fake",
-];
+const PACKAGES: [&str; 4] = [".", "./triumvirpgx", "./triumvirgorm", "./triumvirtest"];
 
 const INTRODUCTION: &str = "# Go reference
 

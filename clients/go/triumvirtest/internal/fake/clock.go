@@ -7,20 +7,16 @@ import (
 	"triumvir.dev/triumvir"
 )
 
-// A Worker is a kind of sagas with its plan, for [Fake.RunFor].
 type Worker struct {
 	Saga *triumvir.Saga
 	Plan triumvir.Plan
 }
 
-// Now returns the fake's time. That begins with the real one, and stands still unless the test moves it.
 func (f *Fake) Now() (now time.Time) {
 	f.locked(func() { now = time.UnixMilli(f.now) })
 	return now
 }
 
-// Advance lets time pass for timers, waits and the time limits of sagas. Each fires at its own time, but no worker
-// runs in between: see [Fake.RunFor].
 func (f *Fake) Advance(by time.Duration) {
 	f.locked(func() {
 		for end := f.now + by.Milliseconds(); f.hop(end); {
@@ -28,8 +24,6 @@ func (f *Fake) Advance(by time.Duration) {
 	})
 }
 
-// RunFor lets time pass, and runs each step of these workers at the time at which it is due. It returns when the time
-// has passed, and none is due. With zero, it is [Fake.Run] for several kinds.
 func (f *Fake) RunFor(ctx context.Context, duration time.Duration, workers ...Worker) error {
 	end := f.Now().Add(duration).UnixMilli()
 	for goesOn := true; goesOn; {

@@ -1,4 +1,4 @@
-// Package fake has the methods and the types of triumvirtest.Fake. It gets no new features.
+// Package fake is the engine of triumvirtest.Fake, which documents the exported names. It gets no new features.
 package fake
 
 import (
@@ -16,43 +16,23 @@ import (
 	"triumvir.dev/triumvir/internal/ledger"
 )
 
-// A Fake is a cluster inside the test's process.
-//
-// Each branch is an ordinary transaction that keeps its connection until the commit, so no database needs prepared
-// transactions. The client refuses the same mistakes. Parts are recorded, but not run. Isolation levels are ignored,
-// and a deferred constraint can fail after another database has committed.
-//
-// Sagas run without pauses between attempts: see [Fake.Run]. A step that no retry policy limits is stuck after 20
-// failures, and [triumvir.SagaHandle.Wait] fails for a stuck saga. Local steps write no markers. AtOnce and
-// PerSecond are ignored, and a schedule needs [Fake.Fire].
-//
-// The skipped pauses count towards a Deadline. No attempt is ever taken back. The fake refuses what feature level 11 and
-// later ones have added. Time passes only with [Fake.Advance] and [Fake.RunFor].
-//
-// This lets the first commit fail, so that the work is retried:
-//
-//	fake := triumvirtest.NewFake(t)
-//	client, err := triumvir.New(triumvir.Config{Transport: fake, Databases: databases})
-//	fake.Fail(triumvirtest.AtCommit, triumvir.ErrConflict)
 type Fake struct {
 	*fakeCluster
 	client *triumvir.Client
 }
 
-// A Commit is a committed transaction.
 type Commit struct {
 	ID    string
-	Parts map[string]map[string]json.RawMessage // by participant, with the fields of the HTTP API
+	Parts map[string]map[string]json.RawMessage
 }
 
-// A Point is where [Fake.Fail] makes a transaction fail.
 type Point int
 
 const (
-	AtBegin   Point = iota // before the work, for example with triumvir.ErrUnavailable
-	AtPrepare              // when the work in a database is prepared
-	AtCommit               // before the decision, for example with triumvir.ErrConflict
-	AtAnswer               // after the commit. Any error becomes triumvir.ErrUnknown
+	AtBegin Point = iota
+	AtPrepare
+	AtCommit
+	AtAnswer
 )
 
 // New is called by triumvirtest.NewFake.
@@ -78,28 +58,24 @@ func New(t testing.TB) (*Fake, *triumvir.Client) {
 	return &Fake{f, client}, client
 }
 
-// Fail makes the next transaction that reaches the point fail once.
 func (f *Fake) Fail(at Point, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.failures[at] = append(f.failures[at], err)
 }
 
-// Allow accepts fields in the parts of your own participants. Other unknown fields are refused as misspelt.
 func (f *Fake) Allow(fields ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.fields = append(f.fields, fields...)
 }
 
-// Committed returns the committed transactions that have done something, in their order.
 func (f *Fake) Committed() []Commit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.committed)
 }
 
-// Started returns the inputs of the started sagas, by KIND/KEY.
 func (f *Fake) Started() map[string]json.RawMessage {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -14,14 +14,11 @@ import (
 	"triumvir.dev/triumvir/internal/branch"
 )
 
-// A Row is a row of the outbox.
 type Row struct {
-	At   string // a broker, or saga.KIND
-	Part string // its JSON
+	At   string
+	Part string
 }
 
-// Relay delivers the committed rows of the outbox in db, and deletes them. It starts and signals the fake's sagas, and
-// only records messages. It stops with an error at a row that it cannot deliver.
 func (f *Fake) Relay(ctx context.Context, db *sql.DB) error {
 	for {
 		var id int64
@@ -43,8 +40,6 @@ func (f *Fake) Relay(ctx context.Context, db *sql.DB) error {
 	}
 }
 
-// ExecContext makes the fake a [triumvir.Execer], for tests without a database. It takes only the statement of a
-// [triumvir.Outbox], and delivers that row at once, or else when the transaction in ctx commits.
 func (f *Fake) ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error) {
 	if !strings.HasPrefix(statement, "INSERT INTO triumvir_outbox ") || len(args) != 2 {
 		return nil, fmt.Errorf("triumvirtest: the fake takes only rows of the outbox, not %.80q", statement)
@@ -61,7 +56,6 @@ func (f *Fake) ExecContext(ctx context.Context, statement string, args ...any) (
 	})
 }
 
-// Relayed returns the rows of the outbox that the fake has delivered, in their order.
 func (f *Fake) Relayed() []Row {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,8 +16,6 @@ import (
 // How many of its last events the history of a saga has.
 const eventsMax = 100
 
-// Run is a worker that returns when none of its steps is due. Sagas then have ended, are stuck, or wait for a signal,
-// for time or for a step elsewhere. [triumvir.Saga.Work] works with the fake, too.
 func (f *Fake) Run(ctx context.Context, kind *triumvir.Saga, plan triumvir.Plan) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -27,8 +25,6 @@ func (f *Fake) Run(ctx context.Context, kind *triumvir.Saga, plan triumvir.Plan)
 	return cmp.Or(kind.Work(running, plan), ctx.Err())
 }
 
-// Elsewhere gives a step that no worker has its outcome, in all sagas of the kind. That is a result, or the error of
-// [triumvir.Refuse]. Until then, sagas wait at that step.
 func (f *Fake) Elsewhere(kind, step string, outcome any) {
 	f.t.Helper()
 	var given answer

@@ -11,8 +11,6 @@ import (
 	"triumvir.dev/triumvir"
 )
 
-// Fire starts the saga of a schedule for the fake's time, and returns it. The fake does not read cron expressions, so
-// no schedule fires by itself. Within one second of that time, it is the same saga.
 func (f *Fake) Fire(kind, schedule string) *triumvir.SagaHandle {
 	f.t.Helper()
 	var key string
