@@ -1,10 +1,12 @@
 // Node.js loads the build in CommonJS, also for ESM. Bundlers take the one with ES modules.
 
-export { type Options, type TransactOptions, Triumvir } from "./client";
+export { type Options, Triumvir } from "./client";
+export type { TransactOptions } from "./transaction/runner";
 export type { Logger, Outcome } from "./cluster/exchange";
-export type { Driver, Gate, Session, StatementDetails } from "./drivers/driver";
+export type { Driver, Gate, Session, StatementDetails } from "./branches/driver";
 export type { ConnectionOf, HandleOf } from "./drivers/handles";
-export { guarded, managed } from "./drivers/sources";
+export { guarded } from "./drivers/sources";
+export { managed } from "./passed/sources";
 export {
   AlreadyDone,
   type Answer,
@@ -16,10 +18,10 @@ export {
   TriumvirError,
   Unavailable,
   Unknown,
-} from "./errors";
+} from "./base/errors";
 export { messageId } from "./messages";
 export { type Outbox, outbox, type OutboxSignalOptions } from "./outbox";
-export type { Once } from "./receiving";
+export type { Once } from "./base/receiving";
 export type { Call, CallAttempt, Choices, Heartbeat, Kind, Position, Step, StepAttempt } from "./sagas/context";
 export type {
   ChildSaga,
@@ -27,16 +29,16 @@ export type {
   QueuedSignal,
   SagaDescription,
   SagaEvent,
-  SagaHandle,
   SagaHistory,
-} from "./sagas/handle";
+} from "./sagas/description";
+export type { SagaHandle } from "./handle";
 export { Later } from "./sagas/later";
 export type { JoinOptions, Limits, LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./sagas/plan";
-export type { Saga } from "./sagas/saga";
+export type { Saga } from "./saga";
 export type { Schedule, ScheduleOptions } from "./sagas/schedules";
 export type { SignalOptions, SignalOrStartOptions } from "./sagas/signals";
 export type { Stored, TypedCall, TypedDescription, TypedHandle, TypedSaga, TypedStep } from "./sagas/typed";
 export type { WorkOptions } from "./sagas/worker";
-export type { AtOptions, Isolation, Transaction } from "./transaction";
-export type { Message, Part, Statement } from "./values";
-export type { Abortable } from "./waiting";
+export type { AtOptions, Isolation, Transaction } from "./transaction/transaction";
+export type { Message, Part, Statement } from "./base/values";
+export type { Abortable } from "./base/waiting";

@@ -1,14 +1,14 @@
 // Writes rows of the table `triumvir_outbox`. What no cluster would deliver is refused here, where the mistake is made.
 
-import { checkOptions } from "./checks";
-import { substitute } from "./client";
+import { checkOptions } from "./base/checks";
+import { Malformed, shown } from "./base/errors";
+import { faultOf } from "./base/parts";
+import { document, type Message, writtenPart } from "./base/values";
+import { keyOf, type SagaKey, sagaName, word, written } from "./cluster/saga-data";
 import { traceContext } from "./cluster/trace";
 import { insertRow } from "./drivers/outbox";
-import { Malformed, shown } from "./errors";
-import { faultOf } from "./parts";
-import { keyOf, type SagaKey, sagaName, word, written } from "./sagas/data";
 import { signalFields } from "./sagas/signals";
-import { document, type Message, writtenPart } from "./values";
+import { substitute } from "./transaction/runner";
 
 const MESSAGES_MAX = 1000;
 const PART_MAX = 2 * 1024 * 1024;

@@ -1,24 +1,37 @@
 // The work of one transaction at one database, on one connection: from BEGIN to PREPARE or ROLLBACK.
 
-import type { Visit } from "../block";
+import { outside } from "../base/context";
+import { NotPrepared, serverCode, shown } from "../base/errors";
+import type { Key } from "../base/receiving";
+import { briefly, deferred, ignore } from "../base/waiting";
 import type { Database } from "../cluster/cluster";
-import { opening, outside, toOpen } from "../context";
-import type { Session } from "../drivers/driver";
-import { cancel, linger } from "../drivers/sockets";
-import type { Source } from "../drivers/sources";
-import { NotPrepared, serverCode, shown } from "../errors";
-import type { Key } from "../receiving";
-import { noteErrorOfBlock } from "../retries";
-import { briefly, deferred, ignore } from "../waiting";
+import type { Session } from "./driver";
+import type { Fate } from "./fate";
 import { BranchGate } from "./gate";
 import type { Inbox } from "./inbox";
 import type { Locals } from "./locals";
 import { LATE } from "./mistakes";
-import type { Statement } from "./statements";
+import { opening, toOpen } from "./scopes";
+import { cancel, linger } from "./sockets";
+import type { Source } from "./source";
+import type { Scanned } from "./statements";
+import { noteErrorOfBlock } from "./transient";
 
 // The library gets this in place of a result, so that it rolls back.
 const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
 const READ_ONLY = /^(25006|1290|1792|1836)$/;
+
+/** The checked arguments of a block. */
+export interface Entry {
+  state: Fate;
+  participant: string;
+  isRegistered: boolean;
+  isolation?: string;
+  lock?: readonly string[];
+  once?: Key;
+  /** The message of another block that has not ended, so that this one may be prepared first. */
+  insideOnce?: Key;
+}
 
 export abstract class Branch {
   readonly gate = new BranchGate(this);
@@ -54,7 +67,7 @@ export abstract class Branch {
   private lingering?: Promise<unknown>;
 
   constructor(
-    public visit: Visit,
+    public entry: Entry,
     readonly source: Source,
     readonly database: Database,
   ) {
@@ -74,9 +87,9 @@ export abstract class Branch {
   /** As `commitAndKeep`, for writes whose only purpose is to follow what the branch has seen to the standby server. */
   abstract confirm(...writes: string[]): Promise<boolean>;
   abstract inbox(key: Key): Inbox | undefined;
-  abstract parse(sql?: string): Statement[];
+  abstract parse(sql?: string): Scanned[];
   /** What to send for a statement that controls no savepoint. */
-  abstract rewritten(statement: Statement): string;
+  abstract rewritten(statement: Scanned): string;
   /** Returns the error that the application gets for the failure of its statement. */
   abstract observe(error: unknown, code?: string): unknown;
   /** Returns whether the connection can be used again. */
@@ -87,7 +100,7 @@ export abstract class Branch {
   protected abstract explain(error: unknown, code?: string): string | undefined;
 
   /** The statements of the package that must precede these of the application. */
-  abstract before(statements: Statement[]): string[] | undefined;
+  abstract before(statements: Scanned[]): string[] | undefined;
 
   /** The application has sent a statement that the gate cannot follow. */
   noteRead(): void {}
@@ -124,8 +137,8 @@ export abstract class Branch {
         opened.reject(error);
         this.hasLibraryLeft = true;
         if (!this.isReleased) this.gate.lose(error);
-        else if (this.session?.hasHooks && error !== NOT_COMMITTED && this.visit.state.phase === "committed") {
-          this.visit.state.cluster.warn(`${this.visit.participant}: an after-commit hook has failed: ${shown(error)}`);
+        else if (this.session?.hasHooks && error !== NOT_COMMITTED && this.entry.state.phase === "committed") {
+          this.entry.state.cluster.warn(`${this.entry.participant}: an after-commit hook has failed: ${shown(error)}`);
         }
       },
     );
@@ -140,7 +153,7 @@ export abstract class Branch {
     }
     await this.gate.seal();
     // The fake sends no PREPARE, which would notice a failed transaction.
-    if (this.visit.state.cluster.standIn) await this.ask("SELECT 1");
+    if (this.entry.state.cluster.standIn) await this.ask("SELECT 1");
   }
 
   /** Commits in place of `prepare`, if `statements` succeed. */
@@ -158,7 +171,7 @@ export abstract class Branch {
   abandon(): Promise<void> {
     this.gate.close();
     return (this.abandoned ??= (async () => {
-      const isHopeless = this.gate.lost || (this.gate.isBusy && this.visit.state.isCancelled);
+      const isHopeless = this.gate.lost || (this.gate.isBusy && this.entry.state.isCancelled);
       if (!this.session) this.isReleased = true;
       if (!this.isReleased) {
         const rolledBack = () => this.gate.idle().then(() => this.rollBack());
@@ -205,7 +218,7 @@ export abstract class Branch {
   /** A pool must not keep a connection to a read-only server, because a new one may reach the new primary. */
   noteError(error: unknown): void {
     noteErrorOfBlock(error);
-    const isPooled = this.source.lender ? !this.source.lender.isSingle : this.visit.isRegistered;
+    const isPooled = this.source.lender ? !this.source.lender.isSingle : this.entry.isRegistered;
     if (isPooled && READ_ONLY.test(serverCode(error) ?? "")) this.mayBeFormerPrimary = true;
   }
 
@@ -223,7 +236,7 @@ export abstract class Branch {
   }
 
   error(mistake: string, cause?: unknown): NotPrepared {
-    return new NotPrepared(`${this.visit.participant}: ${mistake}`, cause ? { cause } : undefined);
+    return new NotPrepared(`${this.entry.participant}: ${mistake}`, cause ? { cause } : undefined);
   }
 
   /** After this, the connection is never touched again. */

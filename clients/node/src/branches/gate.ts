@@ -1,19 +1,19 @@
 // Every statement of the application passes the gate of its branch, which refuses, rewrites and follows it.
 
 import { setImmediate } from "node:timers/promises";
-import { finished } from "../checks";
-import { inside, scopes } from "../context";
-import type { Gate, StatementDetails } from "../drivers/driver";
-import { causes, serverCode, shown } from "../errors";
-import { noteErrorOfBlock, noteRefusedLock } from "../retries";
-import type { State } from "../state";
-import { briefly, deferred, ignore } from "../waiting";
+import { finished } from "../base/checks";
+import { causes, serverCode, shown } from "../base/errors";
+import { briefly, deferred, ignore } from "../base/waiting";
 import type { Branch } from "./branch";
+import type { Gate, StatementDetails } from "./driver";
+import type { Fate } from "./fate";
 import * as mistakes from "./mistakes";
-import { type Call, type Savepoint, Savepoints, type Task } from "./savepoints";
-import { isolationIn, nameIn, rank, type Statement } from "./statements";
+import { type Passage, type Savepoint, Savepoints, type Task } from "./savepoints";
+import { inside, scopes } from "./scopes";
+import { isolationIn, nameIn, rank, type Scanned } from "./statements";
+import { noteErrorOfBlock, noteRefusedLock } from "./transient";
 
-const isRollback = ({ verb, mistake }: Statement) => verb.startsWith("rollback") || mistake === mistakes.ROLLED_BACK;
+const isRollback = ({ verb, mistake }: Scanned) => verb.startsWith("rollback") || mistake === mistakes.ROLLED_BACK;
 
 export class BranchGate implements Gate {
   readonly savepoints = new Savepoints();
@@ -26,7 +26,7 @@ export class BranchGate implements Gate {
   lost?: Error;
   private isClosed = false;
   private clock = 0;
-  private readonly pending = new Map<Call, Promise<unknown> | undefined>();
+  private readonly pending = new Map<Passage, Promise<unknown> | undefined>();
   private mistake?: { text: string; cause?: unknown };
   /** The first statement that has failed. A rollback to an earlier savepoint takes it back. */
   private failure?: { text: string; cause: unknown; at: number };
@@ -38,8 +38,8 @@ export class BranchGate implements Gate {
 
   constructor(private readonly branch: Branch) {}
 
-  get state(): State {
-    return this.branch.visit.state;
+  get state(): Fate {
+    return this.branch.entry.state;
   }
 
   get isOpen(): boolean {
@@ -65,12 +65,12 @@ export class BranchGate implements Gate {
     send: (replacement?: string) => PromiseLike<R>,
     { connection, values }: StatementDetails = {},
   ): Promise<R> {
-    const call: Call = { at: ++this.clock, task: this.currentTask(), connection };
-    if (Array.isArray(values)) call.values = values;
-    const result = this.pass(call, sql, send);
-    if (this.pending.has(call)) this.pending.set(call, result);
+    const passage: Passage = { at: ++this.clock, task: this.currentTask(), connection };
+    if (Array.isArray(values)) passage.values = values;
+    const result = this.pass(passage, sql, send);
+    if (this.pending.has(passage)) this.pending.set(passage, result);
     // The transaction fails even if nobody awaits this.
-    return this.branch.visit.state.reported(result);
+    return this.branch.entry.state.reported(result);
   }
 
   /** With `isBlock`, it stands for no transaction. */
@@ -79,7 +79,7 @@ export class BranchGate implements Gate {
     return this.task(async (task): Promise<Awaited<R>> => {
       if (isolation && !this.provides(isolation)) this.note(mistakes.ISOLATION);
       await control("BEGIN");
-      if (isBlock) delete this.savepoints.open.find(({ call }) => call.task === task)?.former;
+      if (isBlock) delete this.savepoints.open.find(({ passage }) => passage.task === task)?.former;
       try {
         const result = await finished(work, undefined);
         await control("COMMIT");
@@ -98,9 +98,9 @@ export class BranchGate implements Gate {
   }
 
   check(sql?: string): void {
-    const call = { at: ++this.clock, task: this.currentTask() };
-    this.refuseLate(call);
-    this.savepoints.cover(call);
+    const passage = { at: ++this.clock, task: this.currentTask() };
+    this.refuseLate(passage);
+    this.savepoints.cover(passage);
     if (this.ending) this.note(mistakes.LATE);
     if (this.controls(sql)) this.note(mistakes.UNFOLLOWED);
     this.throwObstacle();
@@ -133,16 +133,16 @@ export class BranchGate implements Gate {
   observe(error: unknown, sql?: string, at = this.clock): unknown {
     const { branch } = this;
     branch.noteError(error);
-    if (branch.visit.isRegistered) noteRefusedLock(error, sql);
+    if (branch.entry.isRegistered) noteRefusedLock(error, sql);
     const code = serverCode(error);
     if (!code) this.failure ??= { text: mistakes.DRIVER_FAILED, cause: error, at };
     else if (branch.isStrict) this.failure ??= { text: mistakes.FAILED, cause: error, at };
     // Without BEGIN, a block with an argument decides by itself what to do about a conflict.
-    const isInner = branch.visit.isRegistered || this.savepoints.open.some(({ isBegin }) => isBegin);
+    const isInner = branch.entry.isRegistered || this.savepoints.open.some(({ isBegin }) => isBegin);
     if (isInner && branch.incurable.test(code ?? "")) {
       // It has no cause, which would keep the application's own loop of retries going.
       this.note(`${mistakes.INCURABLE}: ${shown(causes(error).at(-1))}`);
-      branch.visit.state.lose(`${branch.visit.participant}: ${mistakes.INCURABLE}`, error);
+      branch.entry.state.lose(`${branch.entry.participant}: ${mistakes.INCURABLE}`, error);
     }
     return branch.observe(error, code);
   }
@@ -196,7 +196,7 @@ export class BranchGate implements Gate {
     const { branch } = this;
     const task: Task = { parent: this.currentTask(), born: ++this.clock };
     try {
-      return await inside({ state: branch.visit.state, branch, task }, () => finished(work, task));
+      return await inside({ state: branch.entry.state, branch, task }, () => finished(work, task));
     } catch (error) {
       task.hasFailed = true;
       throw error;
@@ -206,33 +206,33 @@ export class BranchGate implements Gate {
   }
 
   private async pass<R>(
-    call: Call,
+    passage: Passage,
     sql: string | undefined,
     send: (replacement?: string) => PromiseLike<R>,
   ): Promise<R> {
-    this.refuseLate(call);
+    this.refuseLate(passage);
     if (this.ending) return this.ending;
     const statements = this.branch.parse(sql);
     const due = this.mistake || this.failure ? undefined : this.branch.before(statements);
     if (due) this.sendAhead(() => this.branch.ask(...due));
-    const { replacement, target } = this.admit(call, statements);
+    const { replacement, target } = this.admit(passage, statements);
     this.isUsed = true;
-    this.pending.set(call, undefined);
+    this.pending.set(passage, undefined);
     const { ahead } = this;
-    const restored = call.restore && deferred<void>();
+    const restored = passage.restore && deferred<void>();
     if (restored) this.ahead = restored.promise;
     try {
       if (ahead) await ahead;
       const result = await send(replacement);
-      if (call.restore) await call.restore();
-      if (target && this.failure && this.failure.at > target.call.at) this.failure = undefined;
+      if (passage.restore) await passage.restore();
+      if (target && this.failure && this.failure.at > target.passage.at) this.failure = undefined;
       return result;
     } catch (error) {
       if (target) this.note(mistakes.FAILED, this.failure?.cause ?? error);
-      throw this.observe(error, sql, call.at);
+      throw this.observe(error, sql, passage.at);
     } finally {
-      call.answered = ++this.clock;
-      this.pending.delete(call);
+      passage.answered = ++this.clock;
+      this.pending.delete(passage);
       restored?.resolve();
     }
   }
@@ -241,11 +241,11 @@ export class BranchGate implements Gate {
     (this.ahead = Promise.resolve(this.ahead).then(send)).catch(ignore);
   }
 
-  private refuseLate({ task }: Call): void {
+  private refuseLate({ task }: Passage): void {
     // What is left over from a task that was rolled back must not commit.
     while (task && !task.hasFailed) task = task.parent;
     if (this.isOpen && !task) return;
-    const { participant, state } = this.branch.visit;
+    const { participant, state } = this.branch.entry;
     const late = `${participant}: ${this.isOpen ? mistakes.LEFT_OVER : mistakes.LATE}`;
     // The caller may have kept the handle from an earlier transaction.
     scopes()[0]?.state.doom(late);
@@ -253,17 +253,17 @@ export class BranchGate implements Gate {
   }
 
   /** Throws, or returns what to send in place of the statements, and the savepoint to which they roll back. */
-  private admit(call: Call, statements: Statement[]): { replacement?: string; target?: Savepoint } {
+  private admit(passage: Passage, statements: Scanned[]): { replacement?: string; target?: Savepoint } {
     const [first] = statements;
     // These undo nothing by themselves.
-    if (statements.some(({ verb }) => verb !== "commit" && verb !== "release")) this.savepoints.cover(call);
+    if (statements.some(({ verb }) => verb !== "commit" && verb !== "release")) this.savepoints.cover(passage);
     if (!isRollback(first)) this.throwObstacle();
     let target: Savepoint | undefined;
     const texts = statements.map((statement) => {
       if (statement.mistake) this.note(statement.mistake);
-      if (call.restore) this.note(mistakes.AFTER_SETTING);
-      if (!statement.verb.startsWith("rollback")) return this.rewritten(call, statement);
-      const savepoint = this.rollBack(call, statement);
+      if (passage.restore) this.note(mistakes.AFTER_SETTING);
+      if (!statement.verb.startsWith("rollback")) return this.rewritten(passage, statement);
+      const savepoint = this.rollBack(passage, statement);
       target ??= savepoint;
       return savepoint?.isBegin ? `ROLLBACK TO SAVEPOINT ${savepoint.name}` : statement.text;
     });
@@ -273,7 +273,7 @@ export class BranchGate implements Gate {
     return { replacement: texts.some((text, i) => text !== statements[i].text) ? texts.join(";") : undefined, target };
   }
 
-  private rewritten(call: Call, statement: Statement): string {
+  private rewritten(passage: Passage, statement: Scanned): string {
     const { savepoints, branch } = this;
     const { verb, text } = statement;
     const isolation = verb === "begin" || verb === "isolate" ? isolationIn(statement) : undefined;
@@ -281,20 +281,20 @@ export class BranchGate implements Gate {
     switch (verb) {
       case "begin": {
         const name = `triumvir_${++this.clock}`;
-        savepoints.add(name, true, call, this.pending.keys());
+        savepoints.add(name, true, passage, this.pending.keys());
         return `SAVEPOINT ${name}`;
       }
       case "commit": {
-        const begun = savepoints.begun(call);
+        const begun = savepoints.begun(passage);
         if (!begun) this.note(mistakes.COMMITTED);
         else if (begun.former?.size) {
           if (!savepoints.isOwn(begun)) this.note(mistakes.SHARED_SETTING);
-          call.restore = branch.locals?.ending(begun.former);
+          passage.restore = branch.locals?.ending(begun.former);
         }
         return begun && savepoints.commit(begun) ? `RELEASE SAVEPOINT ${begun.name}` : branch.nothing;
       }
       case "savepoint":
-        savepoints.add(nameIn(statement), false, call, this.pending.keys());
+        savepoints.add(nameIn(statement), false, passage, this.pending.keys());
         return text;
       case "release": {
         const named = savepoints.named(nameIn(statement));
@@ -302,18 +302,18 @@ export class BranchGate implements Gate {
         return text;
       }
       default:
-        for (const read of branch.locals?.follow(statement, call.values) ?? []) this.sendAhead(read);
+        for (const read of branch.locals?.follow(statement, passage.values) ?? []) this.sendAhead(read);
         return branch.rewritten(statement);
     }
   }
 
-  private rollBack(call: Call, statement: Statement): Savepoint | undefined {
+  private rollBack(passage: Passage, statement: Scanned): Savepoint | undefined {
     const { savepoints } = this;
     const isWhole = statement.verb === "rollback";
-    const savepoint = isWhole ? savepoints.begun(call) : savepoints.named(nameIn(statement));
+    const savepoint = isWhole ? savepoints.begun(passage) : savepoints.named(nameIn(statement));
     if (!savepoint) return void (isWhole && this.note(mistakes.ROLLED_BACK));
     // With a connection as its argument, a block is alone in its branch.
-    if ((isWhole || this.branch.visit.isRegistered) && !savepoints.isOwn(savepoint)) this.note(mistakes.OVERLAP);
+    if ((isWhole || this.branch.entry.isRegistered) && !savepoints.isOwn(savepoint)) this.note(mistakes.OVERLAP);
     savepoints.release(savepoint);
     if (!isWhole) savepoints.open.push({ ...savepoint, guests: new Set() });
     return savepoint;

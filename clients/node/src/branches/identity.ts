@@ -1,13 +1,8 @@
 // Finds a connection that leads to another database than its participant's. Work there would stay prepared for ever.
 
-import { causes, serverCode } from "../errors";
+import { causes, serverCode } from "../base/errors";
+import type { Identity } from "../cluster/protocol";
 import type { Branch } from "./branch";
-
-/** A query with one text as its result, and the result in the participant's database. */
-export interface Identity {
-  query: string;
-  value: string;
-}
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
 const DENIED =
@@ -16,7 +11,7 @@ const DENIED =
 /** By connection: the participants and identities with which it has passed. */
 const checked = new WeakMap<object, Set<string>>();
 
-const keyOf = ({ visit, database }: Branch) => `${visit.participant} ${database.identity?.value}`;
+const keyOf = ({ entry, database }: Branch) => `${entry.participant} ${database.identity?.value}`;
 
 /** The identity to check on the branch's connection, unless that is done or the cluster names none. */
 export function dueIdentity(branch: Branch): Identity | undefined {
@@ -37,13 +32,13 @@ export async function failIdentity(branch: Branch, error: unknown): Promise<neve
   throw branch.error(`${DENIED}: ${causes(error).at(-1)?.message}`, error);
 }
 
-async function askAgain({ database, visit: { participant, state } }: Branch): Promise<void> {
+async function askAgain({ database, entry: { participant, state } }: Branch): Promise<void> {
   Object.assign(database, await state.cluster.check(participant, state.signal));
 }
 
 export async function compareIdentity(branch: Branch, found: string): Promise<void> {
-  const { visit, database } = branch;
-  const { participant } = visit;
+  const { entry, database } = branch;
+  const { participant } = entry;
   if (found !== database.identity?.value) {
     // The database may have moved.
     await askAgain(branch);

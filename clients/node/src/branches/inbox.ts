@@ -8,11 +8,11 @@
 // aborted. So a write of our own must reach the standby server before the message counts as done.
 
 import { createHash, randomUUID } from "node:crypto";
-import { checkedId } from "../checks";
+import { checkedId } from "../base/checks";
+import { AlreadyDone, Conflict, serverCode } from "../base/errors";
+import type { Key } from "../base/receiving";
+import { Backoff, ignore } from "../base/waiting";
 import { ABORT_PATIENCE } from "../cluster/cluster";
-import { AlreadyDone, Conflict, serverCode } from "../errors";
-import type { Key } from "../receiving";
-import { Backoff, ignore } from "../waiting";
 import type { Branch } from "./branch";
 import type { Mysql } from "./mysql";
 import type { Postgres } from "./postgres";
@@ -57,8 +57,8 @@ export function countAbort(key: Key): void {
 }
 
 /** Makes the branch the holder of its message, or throws `AlreadyDone`. */
-export async function claim(branch: Branch): Promise<void> {
-  const { state, participant, once, insideOnce } = branch.visit;
+export async function takeMessage(branch: Branch): Promise<void> {
+  const { state, participant, once, insideOnce } = branch.entry;
   const key = once ?? insideOnce;
   const inbox = key && branch.inbox(key);
   if (!inbox) return;
@@ -95,7 +95,7 @@ export async function claim(branch: Branch): Promise<void> {
 function alreadyDone(branch: Branch, key: Key, confirm: () => Promise<boolean>): Promise<never> {
   return branch.gate.endWith(async () => {
     if (await confirm()) throw new AlreadyDone(...key);
-    const text = `${branch.visit.participant}: the standby server may lack the row of the message ${key[1]}`;
+    const text = `${branch.entry.participant}: the standby server may lack the row of the message ${key[1]}`;
     throw new Conflict(text, { answer: {} });
   });
 }
@@ -111,12 +111,12 @@ export class PostgresInbox implements Inbox {
     private readonly branch: Postgres,
     private readonly key: Key,
   ) {
-    this.lock = lockOf(branch.visit.participant, ...key);
+    this.lock = lockOf(branch.entry.participant, ...key);
   }
 
   async take(): Promise<boolean> {
     const { branch, key } = this;
-    const { participant, once } = branch.visit;
+    const { participant, once } = branch.entry;
     const ifLocked = `WHERE pg_try_advisory_xact_lock(${this.lock})`;
     branch.keepWork();
     if (!once) return Boolean(await branch.ask(`SELECT 1 ${ifLocked}`));
@@ -172,13 +172,13 @@ export class MysqlInbox implements Inbox {
 
   async take(): Promise<boolean> {
     const { branch, key } = this;
-    const values = `'${key[0]}', '${key[1]}', '${branch.visit.state.id}', utc_timestamp()`;
+    const values = `'${key[0]}', '${key[1]}', '${branch.entry.state.id}', utc_timestamp()`;
     const insert = `${MYSQL_INSERT} (${values})`;
     await branch.setLockTimeout(1);
-    const failure = await branch.attempt(insert, [DUPLICATE, NO_TABLE, LOCK_TIMEOUT, DEADLOCK]);
+    const failure = await branch.expecting(insert, [DUPLICATE, NO_TABLE, LOCK_TIMEOUT, DEADLOCK]);
     if (failure === DUPLICATE) {
       // The user need not have the right to delete. This row belongs to no consumer, and has expired already.
-      const row = `'', '${randomUUID()}', '${branch.visit.state.id}', '2000-01-01'`;
+      const row = `'', '${randomUUID()}', '${branch.entry.state.id}', '2000-01-01'`;
       return alreadyDone(branch, key, async () => {
         await branch.stop();
         await branch.start();
@@ -188,7 +188,7 @@ export class MysqlInbox implements Inbox {
     if (failure) await branch.giveUpWork();
     if (failure === NO_TABLE) {
       await branch.stop();
-      if (await branch.attempt(MYSQL_TABLE, [DENIED])) throw branch.error(MAY_NOT_CREATE + MYSQL_TABLE);
+      if (await branch.expecting(MYSQL_TABLE, [DENIED])) throw branch.error(MAY_NOT_CREATE + MYSQL_TABLE);
       await branch.start();
       return this.take();
     }
@@ -203,7 +203,7 @@ export class MysqlInbox implements Inbox {
     let holder = await branch.ask(`SELECT txn FROM ${rowOf(this.key)}`);
     if (holder) {
       // It is inserted just before XA PREPARE. Without the right to read it, every holder counts as prepared.
-      const marker = `triumvir_branch WHERE participant = '${branch.visit.participant}' AND txn = '${checkedId(holder)}'`;
+      const marker = `triumvir_branch WHERE participant = '${branch.entry.participant}' AND txn = '${checkedId(holder)}'`;
       const ifDenied = (error: unknown) => (Number(serverCode(error)) === DENIED ? holder : Promise.reject(error));
       holder = await branch.ask(`SELECT txn FROM ${marker}`).catch(ifDenied);
     }

@@ -1,16 +1,15 @@
 // Makes the branch that fits a participant's server.
 
-import type { Visit } from "../block";
+import { outside } from "../base/context";
 import type { Database } from "../cluster/cluster";
-import { outside } from "../context";
-import type { Driver, Gate, Session } from "../drivers/driver";
-import type { Source } from "../drivers/sources";
-import type { Branch } from "./branch";
+import type { Branch, Entry } from "./branch";
+import type { Driver, Gate, Session } from "./driver";
 import { Mysql } from "./mysql";
 import { Postgres } from "./postgres";
+import type { Source } from "./source";
 
-export async function branchFor(visit: Visit, source: Source): Promise<Branch> {
-  const { state, participant } = visit;
+export async function branchFor(entry: Entry, source: Source): Promise<Branch> {
+  const { state, participant } = entry;
   const { cluster } = state;
   const { driver } = source;
   const database: Database = cluster.standIn || state.step?.database
@@ -19,7 +18,7 @@ export async function branchFor(visit: Visit, source: Source): Promise<Branch> {
   if (driver.kind && driver.kind !== database.kind) {
     throw new TypeError(`${participant} is of the kind ${database.kind}, but the connection is for ${driver.kind}`);
   }
-  return new (database.kind === "postgres" ? Postgres : Mysql)(visit, source, database);
+  return new (database.kind === "postgres" ? Postgres : Mysql)(entry, source, database);
 }
 
 /** The fake does not know the participants, and the database of a local step need not be one. */

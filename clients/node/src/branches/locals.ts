@@ -1,8 +1,8 @@
 // SET LOCAL ends with a transaction, but not with a savepoint. So a COMMIT inside a block restores the former values.
 
-import { serverCode } from "../errors";
+import { serverCode } from "../base/errors";
 import type { Postgres } from "./postgres";
-import type { Statement } from "./statements";
+import type { Scanned } from "./statements";
 
 /** By name, the values that settings had before a transaction inside a block. One that is being read has none. */
 export type Former = Map<string, string | undefined>;
@@ -25,7 +25,7 @@ export class Locals {
   constructor(private readonly branch: Postgres) {}
 
   /** Notes what a statement sets. Returns the reads that must precede it. */
-  follow(statement: Statement, values?: readonly unknown[]): (() => Promise<void>)[] {
+  follow(statement: Scanned, values?: readonly unknown[]): (() => Promise<void>)[] {
     const open = this.branch.gate.savepoints.open.flatMap(({ former }) => former ?? []);
     const former = open.at(-1);
     if (!former) return [];
@@ -63,7 +63,7 @@ export class Locals {
   }
 }
 
-function settingsIn({ verb, text, start }: Statement, values: readonly unknown[] = []) {
+function settingsIn({ verb, text, start }: Scanned, values: readonly unknown[] = []) {
   const found: { name: unknown; isLocal: boolean }[] = [];
   const set = verb === "set" && SET.exec(text.slice(start));
   if (set) found.push({ name: set[2].replaceAll('"', "").replace(/\s+/, " "), isLocal: Boolean(set[1]) });

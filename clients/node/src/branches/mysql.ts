@@ -1,14 +1,15 @@
 // A branch in MariaDB or MySQL. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
 
-import { causes, serverCode } from "../errors";
-import type { Key } from "../receiving";
-import { ignore } from "../waiting";
+import { causes, serverCode } from "../base/errors";
+import type { Key } from "../base/receiving";
+import { ignore } from "../base/waiting";
+import type { Identity } from "../cluster/protocol";
 import { Branch } from "./branch";
-import { checkIdentity, compareIdentity, dueIdentity, type Identity } from "./identity";
+import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
 import { isAcknowledged, look } from "./semisync";
-import { ofMysql, type Statement } from "./statements";
+import { ofMysql, type Scanned } from "./statements";
 
 const XA_FORMAT = 1414943281;
 const NAME_MAX = 40;
@@ -21,27 +22,27 @@ const shortened = (before: string) => `CAST(IF(${before} = 50, 5, ${before}) AS 
 
 export class Mysql extends Branch {
   readonly nothing = "DO 0";
-  readonly isStrict = this.visit.isRegistered;
+  readonly isStrict = this.entry.isRegistered;
   readonly incurable = /^(1020|1213)$/;
   readonly parse = ofMysql;
-  private readonly xid = `'${this.visit.state.id}','${this.visit.participant}',${XA_FORMAT}`;
+  private readonly xid = `'${this.entry.state.id}','${this.entry.participant}',${XA_FORMAT}`;
   /** Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one. */
   private hasStarted = false;
   private hasTimeout = false;
   private isDirty = false;
 
   async begin(): Promise<void> {
-    if (this.visit.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
+    if (this.entry.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
     const { session } = this;
     // A local step has one database, which sees its deadlocks, and prepares nothing.
-    if (!this.visit.state.step?.database) await this.setUpSession();
+    if (!this.entry.state.step?.database) await this.setUpSession();
     // XA START needs a session without a transaction.
     if (session.isInTransaction) await this.ask("ROLLBACK AND NO CHAIN");
-    this.isolation = this.visit.isolation ?? session.isolation ?? this.isolation;
+    this.isolation = this.entry.isolation ?? session.isolation ?? this.isolation;
     await this.start();
   }
 
-  async start(isolation = this.visit.isolation ?? this.session.isolation): Promise<void> {
+  async start(isolation = this.entry.isolation ?? this.session.isolation): Promise<void> {
     const { isDirty } = this;
     // A transaction that somebody has left open in the pool would make every later block fail.
     this.isDirty = true;
@@ -52,7 +53,7 @@ export class Mysql extends Branch {
   async stop(): Promise<void> {
     // It fails after a deadlock.
     await this.ask(`XA END ${this.xid}`).catch(ignore);
-    await this.attempt(`XA ROLLBACK ${this.xid}`, NOTHING_LEFT);
+    await this.expecting(`XA ROLLBACK ${this.xid}`, NOTHING_LEFT);
     this.hasStarted = false;
   }
 
@@ -62,7 +63,7 @@ export class Mysql extends Branch {
   }
 
   async prepare(isPrompt: boolean): Promise<string> {
-    const { participant, state } = this.visit;
+    const { participant, state } = this.entry;
     // The space says that the commit request follows at once.
     const name = isPrompt && participant.length < NAME_MAX ? `${participant} ` : participant;
     const values = `'${name}', '${state.id}', /*M! -connection_id() + */ 0`;
@@ -102,11 +103,11 @@ export class Mysql extends Branch {
   }
 
   inbox(key: Key): MysqlInbox | undefined {
-    return this.visit.once && new MysqlInbox(this, key);
+    return this.entry.once && new MysqlInbox(this, key);
   }
 
   /** Returns the number of an expected error. */
-  attempt(sql: string, expected: number[]): Promise<number | void> {
+  expecting(sql: string, expected: number[]): Promise<number | void> {
     return this.ask(sql).then(ignore, (error) => {
       const code = Number(serverCode(error));
       return expected.includes(code) ? code : Promise.reject(error);
@@ -117,7 +118,7 @@ export class Mysql extends Branch {
     return undefined;
   }
 
-  rewritten({ verb, text, words }: Statement): string {
+  rewritten({ verb, text, words }: Scanned): string {
     // The next user of the connection must not get this setting.
     if (verb === "set" && !/^set (@\w|statement |transaction )/.test(words)) this.isDirty = true;
     return verb === "isolate" ? this.nothing : text;

@@ -4,19 +4,17 @@
 // application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
 // for the block's own transaction.
 
-import { EVICT, type Native } from "../drivers/driver";
-import type { NativeSession } from "../drivers/native";
-import { postgresJs } from "../drivers/postgres-js";
-import { watchWarnings } from "../drivers/warnings";
-import { TriumvirError } from "../errors";
-import type { Key } from "../receiving";
-import { briefly, ignore } from "../waiting";
+import { TriumvirError } from "../base/errors";
+import type { Key } from "../base/receiving";
+import { briefly, ignore } from "../base/waiting";
 import { Branch } from "./branch";
+import { EVICT, type Native } from "./driver";
 import { compareIdentity, dueIdentity, failIdentity } from "./identity";
 import { PostgresInbox } from "./inbox";
 import { Locals } from "./locals";
 import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
-import { isolationIn, ofPostgres, rank, type Statement } from "./statements";
+import { isolationIn, ofPostgres, rank, type Scanned } from "./statements";
+import { watchWarnings } from "./warnings";
 
 const READ_ONLY = "default_transaction_read_only";
 const IDLE = "idle_in_transaction_session_timeout";
@@ -44,7 +42,7 @@ export class Postgres extends Branch {
   readonly incurable = /^40001$/;
   override readonly locals: Locals = new Locals(this);
   readonly parse = ofPostgres;
-  private readonly guard = `triumvir_${this.visit.state.id.replaceAll("-", "")}`;
+  private readonly guard = `triumvir_${this.entry.state.id.replaceAll("-", "")}`;
   private isGuarded = false;
   /** Who has taken the snapshot, from which on a transaction at REPEATABLE READ sees no newer rows. */
   private snapshot?: "guard" | "package" | "application";
@@ -61,7 +59,7 @@ export class Postgres extends Branch {
   }
 
   async prepare(isPrompt: boolean): Promise<string> {
-    const { participant, state } = this.visit;
+    const { participant, state } = this.entry;
     await this.checkLocks();
     await this.end(`PREPARE TRANSACTION 'triumvir/${participant}/${state.id}${isPrompt ? "/commit-follows" : ""}'`);
     await this.release(true);
@@ -69,19 +67,19 @@ export class Postgres extends Branch {
   }
 
   async commitAndKeep(...statements: string[]): Promise<boolean> {
-    if (this.visit.state.step?.database && this.gate.isUsed) await this.checkLocks();
+    if (this.entry.state.step?.database && this.gate.isUsed) await this.checkLocks();
     return (await this.commitWatched(statements)) ?? false;
   }
 
   beginAgain(): Promise<void> {
-    this.visit = { ...this.visit, isolation: "read committed", lock: undefined };
+    this.entry = { ...this.entry, isolation: "read committed", lock: undefined };
     return this.start(this.session.isInTransaction ? ["ROLLBACK", "BEGIN"] : ["BEGIN"]);
   }
 
   async confirm(...writes: string[]): Promise<boolean> {
     await this.ask(...writes, `SELECT (${DURABLE})::text`);
     const isClean = await this.commitWatched([]);
-    if (isClean === undefined) throw new TriumvirError(`${this.visit.participant}: ${BLIND}`);
+    if (isClean === undefined) throw new TriumvirError(`${this.entry.participant}: ${BLIND}`);
     return isClean;
   }
 
@@ -115,7 +113,7 @@ export class Postgres extends Branch {
   }
 
   /** The guard takes the snapshot. So a branch that begins with LOCK or SET begins again, and gets its guard later. */
-  before(statements: Statement[]): string[] | undefined {
+  before(statements: Scanned[]): string[] | undefined {
     const due: string[] = [];
     const [{ verb }] = statements;
     const isEarly = verb === "isolate" || (verb !== "other" && this.keepsSnapshot());
@@ -131,7 +129,7 @@ export class Postgres extends Branch {
   }
 
   /** PREPARE would keep a SET for the next user of the connection. */
-  rewritten(statement: Statement): string {
+  rewritten(statement: Scanned): string {
     const { verb, text, words, start } = statement;
     if (verb === "isolate") return this.canSet(statement) ? text : this.nothing;
     if (verb !== "set" || /^set (local|transaction|constraints) /.test(words) || this.source.lender?.isSingle)
@@ -159,8 +157,8 @@ export class Postgres extends Branch {
   private async evict(): Promise<void> {
     const [session, taken, perhaps]: Native[] = [this.session, this.taken, this.perhapsTaken];
     const run = (sql: string) => session.query(session.isInTransaction ? ["ROLLBACK AND CHAIN", sql] : [sql]);
-    if (postgresJs.recognises(taken)) {
-      // Version 3 survives the end of a session only if no statement is running, and none follows.
+    if (taken?.unsafe) {
+      // postgres.js 3 survives the end of a session only if no statement is running, and none follows.
       await run(`SET LOCAL ${IDLE} = 1`).then(() => this.ended, () => briefly(this.ended));
     } else if (taken) await taken.end();
     else if (!perhaps) await session[EVICT]?.();
@@ -171,7 +169,7 @@ export class Postgres extends Branch {
     if (!this.hasBegun) return code === "25P02" || code === "25001" ? ALREADY_OPEN : undefined;
     if (code !== "34000") return code === "25P02" ? FAILED : undefined;
     // The guard is gone.
-    if (!this.unfence.length) this.visit.state.leak = `${this.visit.participant}: ${ROLLED_BACK}`;
+    if (!this.unfence.length) this.entry.state.leak = `${this.entry.participant}: ${ROLLED_BACK}`;
     return ROLLED_BACK;
   }
 
@@ -190,7 +188,7 @@ export class Postgres extends Branch {
 
   /** `identity` is a query to check on the way. */
   private async start(opening: string[], identity?: string): Promise<void> {
-    const { state, lock, isolation = this.session.isolation } = this.visit;
+    const { state, lock, isolation = this.session.isolation } = this.entry;
     const modes = [isolation && `ISOLATION LEVEL ${isolation}`, this.unfence.length && "READ WRITE"].filter(Boolean);
     const values = [
       "current_setting('transaction_isolation')",
@@ -198,7 +196,7 @@ export class Postgres extends Branch {
       state.step ? idleTimeout(state.step.millis) : "''",
       identity ? `(${identity})` : "''",
     ];
-    const isOneMessage = opening[0] === "BEGIN" && (this.session as NativeSession).joinsStatements;
+    const isOneMessage = opening[0] === "BEGIN" && "joinsStatements" in this.session;
     this.isOurs = true;
     const answer = await this.ask(
       ...opening,
@@ -249,7 +247,7 @@ export class Postgres extends Branch {
   }
 
   /** Whether a SET TRANSACTION comes in time, and does not lower the level. */
-  private canSet(statement: Statement): boolean {
+  private canSet(statement: Scanned): boolean {
     const isInTime = !this.snapshot && !this.gate.savepoints.open.length;
     return isInTime && rank(isolationIn(statement) ?? "") >= rank(this.isolation);
   }
@@ -259,9 +257,9 @@ export class Postgres extends Branch {
   }
 
   /** A block that is alone in its branch knows whether it has read before. */
-  private isTooLate({ words, text }: Statement): boolean {
+  private isTooLate({ words, text }: Scanned): boolean {
     if (!this.snapshot || !this.keepsSnapshot() || WEAK_LOCK.test(words)) return false;
-    const { isRegistered, lock } = this.visit;
+    const { isRegistered, lock } = this.entry;
     return (isRegistered || this.snapshot !== "application") && !lock?.some((one) => one.trim() === text.trim());
   }
 }

@@ -13,7 +13,7 @@ export interface Task {
 }
 
 /** One call of the gate. */
-export interface Call {
+export interface Passage {
   at: number;
   task?: Task;
   connection?: object;
@@ -28,7 +28,7 @@ export interface Savepoint {
   name: string;
   /** Whether it stands for a BEGIN. */
   isBegin: boolean;
-  call: Call;
+  passage: Passage;
   /** The tasks that its own task has started inside it. */
   guests: Set<Task>;
   /** Whether it covers work that is not its own. */
@@ -41,28 +41,28 @@ export class Savepoints {
   readonly open: Savepoint[] = [];
 
   /** `pending` are the calls that have no answer yet. One of the same caller shows that it runs concurrent work. */
-  add(name: string, isBegin: boolean, call: Call, pending: Iterable<Call>): void {
+  add(name: string, isBegin: boolean, passage: Passage, pending: Iterable<Passage>): void {
     // Outside its transactions, a library takes any connection for each statement.
-    if (!isBegin && !this.begun(call)) call.connection = undefined;
-    const isShared = [...pending].some((other) => isSameCaller(call, other));
-    this.open.push({ name, isBegin, call, guests: new Set(), isShared, former: isBegin ? new Map() : undefined });
+    if (!isBegin && !this.begun(passage)) passage.connection = undefined;
+    const isShared = [...pending].some((other) => isSameCaller(passage, other));
+    this.open.push({ name, isBegin, passage, guests: new Set(), isShared, former: isBegin ? new Map() : undefined });
   }
 
   /** Notes a statement in all open savepoints. */
-  cover(call: Call): void {
+  cover(passage: Passage): void {
     for (const savepoint of this.open) {
-      const { task, answered = Infinity } = savepoint.call;
-      let guest = call.task;
+      const { task, answered = Infinity } = savepoint.passage;
+      let guest = passage.task;
       while (guest && guest.parent !== task) guest = guest.parent;
       if (guest && guest.born > answered) savepoint.guests.add(guest);
-      else if (!isSameCaller(savepoint.call, call) || call.at < answered) savepoint.isShared = true;
+      else if (!isSameCaller(savepoint.passage, passage) || passage.at < answered) savepoint.isShared = true;
     }
   }
 
   /** The BEGIN that a COMMIT or ROLLBACK of this caller ends. */
-  begun(call: Call): Savepoint | undefined {
-    return this.open.findLast(({ isBegin, call: { task, connection } }) => {
-      return isBegin && connection === call.connection && (task === call.task || !call.task);
+  begun(passage: Passage): Savepoint | undefined {
+    return this.open.findLast(({ isBegin, passage: { task, connection } }) => {
+      return isBegin && connection === passage.connection && (task === passage.task || !passage.task);
     });
   }
 
@@ -83,12 +83,12 @@ export class Savepoints {
   /** Forgets it. Returns whether the server may release it, which would also release all later ones. */
   commit(savepoint: Savepoint): boolean {
     const at = this.open.indexOf(savepoint);
-    const isLast = this.open.slice(at).every(({ call }) => isSameCaller(savepoint.call, call));
+    const isLast = this.open.slice(at).every(({ passage }) => isSameCaller(savepoint.passage, passage));
     this.open.splice(at, isLast ? Infinity : 1);
     return isLast;
   }
 }
 
-function isSameCaller(own: Call, other: Call): boolean {
+function isSameCaller(own: Passage, other: Passage): boolean {
   return own.task === other.task && (!own.connection || own.connection === other.connection);
 }

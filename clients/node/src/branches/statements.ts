@@ -2,7 +2,7 @@
 
 import { COMMITTED, NOT_IN_XA, ROLLED_BACK } from "./mistakes";
 
-export interface Statement {
+export interface Scanned {
   verb:
     "begin" | "commit" | "rollback" | "savepoint" | "rollback to" | "release" | "isolate" | "set" | "lock" | "other";
   /** The texts of all statements, joined with semicolons, are the SQL. */
@@ -16,7 +16,7 @@ export interface Statement {
 }
 
 const ORDINARY = /^\s*(select|insert|update|delete|with)\b[^;]*(;\s*)?$/i;
-const VERBS: [RegExp, Statement["verb"], string?][] = [
+const VERBS: [RegExp, Scanned["verb"], string?][] = [
   [/^(begin (?!not )|start transaction )/, "begin"],
   [/^(commit|end) (work |transaction )?$/, "commit"],
   [/^(rollback|abort) (work |transaction )?$/, "rollback"],
@@ -38,11 +38,11 @@ const MYSQL_WORD = /`[^`]*`|[@\w$\x80-\uffff]+/g;
 const WORDS_MAX = 12;
 const LEVELS = ["readuncommitted", "readcommitted", "repeatableread", "serializable"];
 
-const other = (text = ""): Statement[] => [{ verb: "other", text, words: "", start: 0 }];
+const other = (text = ""): Scanned[] => [{ verb: "other", text, words: "", start: 0 }];
 
-export function ofPostgres(sql?: string): Statement[] {
+export function ofPostgres(sql?: string): Scanned[] {
   if (typeof sql !== "string" || ORDINARY.test(sql)) return other(sql);
-  const all: Statement[] = [];
+  const all: Scanned[] = [];
   let [from, start, words] = [0, 0, [] as string[]];
   TOKEN.lastIndex = 0;
   for (let match; (match = TOKEN.exec(sql));) {
@@ -60,7 +60,7 @@ export function ofPostgres(sql?: string): Statement[] {
 }
 
 /** In an XA transaction, the server itself refuses what is hidden among other statements. */
-export function ofMysql(sql?: string): Statement[] {
+export function ofMysql(sql?: string): Scanned[] {
   if (typeof sql !== "string" || ORDINARY.test(sql)) return other(sql);
   const text = sql.replace(MYSQL_COMMENTS, "");
   const statement = classified(sql, text.slice(0, 200).match(MYSQL_WORD)?.slice(0, WORDS_MAX) ?? [], 0);
@@ -68,11 +68,11 @@ export function ofMysql(sql?: string): Statement[] {
 }
 
 /** The savepoint that a statement names. */
-export function nameIn({ words }: Statement): string {
+export function nameIn({ words }: Scanned): string {
   return words.trimEnd().split(" ").at(-1) ?? "";
 }
 
-export function isolationIn({ words }: Statement): string | undefined {
+export function isolationIn({ words }: Scanned): string | undefined {
   return /isolation level (serializable|\w+ \w+)/.exec(words)?.[1];
 }
 
@@ -81,7 +81,7 @@ export function rank(isolation: string): number {
   return LEVELS.indexOf(isolation.toLowerCase().replace(/[^a-z]/g, ""));
 }
 
-function classified(text: string, found: string[], start: number): Statement {
+function classified(text: string, found: string[], start: number): Scanned {
   const words = `${found.join(" ").toLowerCase().replace(/["`]/g, "")} `;
   const [, verb = "other", mistake] = VERBS.find(([pattern]) => pattern.test(words)) ?? [];
   return { verb, text, words, mistake, start };
@@ -100,7 +100,7 @@ function endOfComment(sql: string, from: number): number {
 /** Whether the text is known to have only queries. It cannot tell what a function does. */
 export function onlyReads(sql: unknown): boolean {
   if (typeof sql !== "string") return false;
-  const isQuery = ({ text, start }: Statement) =>
+  const isQuery = ({ text, start }: Scanned) =>
     /^[\s(]*($|(select|show|fetch|table|values)\b|with\b(?!.*\b(insert|update|delete|merge)\b))/is.test(text.slice(start));
   return ofPostgres(sql).every(isQuery);
 }

@@ -1,19 +1,14 @@
 // What a client asks the cluster, and what the answers mean.
 
-import type { Visit } from "../block";
-import type { Branch } from "../branches/branch";
-import type { Identity } from "../branches/identity";
-import { checkedId, checkFunction } from "../checks";
-import type { Options } from "../client";
-import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../errors";
-import { needsLevel, sagaPath, stepOf } from "../sagas/data";
-import type { Release } from "../sagas/release";
-import type { Signal } from "../sagas/signals";
-import type { State } from "../state";
-import { document } from "../values";
+import { checkedId, checkFunction } from "../base/checks";
+import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../base/errors";
+import { document } from "../base/values";
 import { Clock } from "./clock";
+import type { CredentialPaths } from "./credentials";
 import { DENIED, DOWN, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
+import type { Commit, Identity, Release, Signal } from "./protocol";
 import { Replicas } from "./replicas";
+import { needsLevel, sagaPath, stepOf } from "./saga-data";
 import { traceContext } from "./trace";
 import { Transport } from "./transport";
 
@@ -31,11 +26,10 @@ const BELOW_LEVEL_9 = [
   /`otherwise` needs `within`/,
 ];
 
-/** What the fake does in place of the table of `once`, of PREPARE, and of a mock's outbox. */
-export interface StandIn {
-  claim(visit: Visit): void;
-  hold(visit: Visit, branch?: Branch): void;
-  keepRow(at: string, part: string): Promise<void>;
+export interface Settings extends CredentialPaths {
+  replicas?: readonly string[] | string;
+  patience?: number;
+  logger?: Logger;
 }
 
 export type Log = Pick<Cluster, "warn" | "error">;
@@ -67,11 +61,10 @@ export class Cluster {
   hedge = 250;
   /** The same for all replicas of one cluster. Those of earlier releases do not tell, nor does a new cluster at first. */
   private id?: string;
-  readonly standIn?: StandIn;
   clock?: Clock;
   private readonly logger: Logger;
 
-  constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Options) {
+  constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Settings) {
     if (typeof patience !== "number" || !(patience >= 0)) {
       throw new TypeError(`patience is a number of milliseconds: ${shown(patience)}`);
     }
@@ -145,37 +138,37 @@ export class Cluster {
   }
 
   /** Commits all parts, or none. */
-  async commit(state: State, signal?: AbortSignal): Promise<void> {
-    const { id, result } = state;
-    if (!state.parts.size && !result) return;
-    const parts = [...state.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
-    const next = state.step?.next();
+  async commit(commit: Commit, signal?: AbortSignal): Promise<void> {
+    const { id, result } = commit;
+    if (!commit.parts.size && !result) return;
+    const parts = [...commit.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
+    const next = commit.step?.next();
     const step = result ? `,"step":${stepOf(result).slice(0, -1)}${next ? `,"next":${next.claim}` : ""}}` : "";
     const exchange: Exchange = {
       call: "commit",
       method: "POST",
       path: `/v1/transactions/${id}/commit`,
-      body: `{"parts":[${parts}],"first_attempt":"${state.firstAttempt}"${step}}`,
+      body: `{"parts":[${parts}],"first_attempt":"${commit.firstAttempt}"${step}}`,
       headers: traceContext(),
-      isUrgent: state.preparedParts().length > 0,
+      isUrgent: commit.preparedParts().length > 0,
       id,
       signal,
     };
     let { status, answer } = await send(this, exchange);
     if (answer.code === DOWN) {
       this.databases.clear();
-      if (!exchange.inDoubt || (await this.settle(state, signal)) === "aborted") {
-        throw new Unavailable(explain(answer), [...state.parts.keys()]);
+      if (!exchange.inDoubt || (await this.settle(commit, signal)) === "aborted") {
+        throw new Unavailable(explain(answer), [...commit.parts.keys()]);
       }
       ({ status, answer } = await send(this, { ...exchange, isUrgent: false }));
     }
     if (status >= 300) {
       // The id may be the reason.
       if (status !== 409) this.clock = undefined;
-      if (state.step && answer.code === MALFORMED) state.step.malformed = String(answer.detail);
+      if (commit.step && answer.code === MALFORMED) commit.step.malformed = String(answer.detail);
       throw new (answer.retry === "new-transaction" ? Conflict : Refused)(explain(answer), { answer });
     }
-    state.results = answer.results as State["results"];
+    commit.results = answer.results as Commit["results"];
     if (answer.next) next?.take(answer.next as Answer);
   }
 
@@ -228,9 +221,9 @@ export class Cluster {
   }
 
   /** Finds out how a transaction ends whose commit request may still be on its way. */
-  private settle(state: State, signal?: AbortSignal): Promise<Outcome> {
-    return this.abort(state.id, state.preparedParts(), { signal }).catch((error) => {
-      throw error instanceof Refused ? new Unknown(error.message, state.id) : error;
+  private settle(commit: Commit, signal?: AbortSignal): Promise<Outcome> {
+    return this.abort(commit.id, commit.preparedParts(), { signal }).catch((error) => {
+      throw error instanceof Refused ? new Unknown(error.message, commit.id) : error;
     });
   }
 

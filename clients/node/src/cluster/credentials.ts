@@ -3,14 +3,13 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { createSecureContext, type SecureContext } from "node:tls";
-import type { Options } from "../client";
-import { shown } from "../errors";
+import { shown } from "../base/errors";
 
 // After so many milliseconds, the next request reads the files again.
 const READ_EVERY = 1000;
 const TOKEN_MAX = 65_536;
 
-export type Settings = Pick<Options, "credentials" | "tokenFile">;
+export type CredentialPaths = { credentials?: string; tokenFile?: string };
 
 /** What one request uses. With a token, it always has a context. */
 export interface Access {
@@ -31,7 +30,7 @@ export class Credentials {
   #complaint = "";
 
   /** Throws unless the files are usable. */
-  constructor({ credentials, tokenFile }: Settings, warn: (message: string) => void) {
+  constructor({ credentials, tokenFile }: CredentialPaths, warn: (message: string) => void) {
     const [directory, named] = [directoryOf(credentials), tokenFile || process.env.TRIUMVIR_TOKEN_FILE];
     this.#warn = warn;
     // The program may change its working directory.

@@ -1,9 +1,9 @@
 // Sends a request to one replica after another until the answer is final, and also to the next one while a replica is
 // silent. That is safe: requests are idempotent, unless they have `isAlone`.
 
-import { type Answer, Refused, Unavailable, Unknown } from "../errors";
-import { parsed } from "../values";
-import { Backoff } from "../waiting";
+import { type Answer, Refused, Unavailable, Unknown } from "../base/errors";
+import { parsed } from "../base/values";
+import { Backoff } from "../base/waiting";
 import type { Cluster } from "./cluster";
 import { Requests } from "./requests";
 import type { Reply, Request, Silence } from "./transport";

@@ -4,9 +4,9 @@ import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
-import { outside } from "../context";
-import { ignore, onAbort } from "../waiting";
-import { type Access, Credentials, type Settings } from "./credentials";
+import { outside } from "../base/context";
+import { ignore, onAbort } from "../base/waiting";
+import { type Access, type CredentialPaths, Credentials } from "./credentials";
 import type { Replicas } from "./replicas";
 
 // How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
@@ -40,7 +40,7 @@ export class Transport {
   /** By replica, the connections that are established. */
   readonly #sockets = new Map<string, Set<Socket>>();
 
-  constructor(settings: Settings, replicas: Replicas, warn: (message: string) => void) {
+  constructor(settings: CredentialPaths, replicas: Replicas, warn: (message: string) => void) {
     this.#open = () => {
       const credentials = new Credentials(settings, warn);
       const address = credentials.current().token && replicas.inClearText();

@@ -1,8 +1,9 @@
 // Drizzle, on pg, mysql2 or postgres.js. The handle wraps its transaction, so that each builder runs through the gate.
 
-import { bound, noteOpened } from "../context";
-import { observed, type Runner } from "./builders";
-import { inTurn, type Library, type Native } from "./driver";
+import { bound } from "../base/context";
+import { type Library, type Native, oneByOne } from "../branches/driver";
+import { noteOpened } from "../branches/scopes";
+import { observed, type Sender } from "./builders";
 import { single, survive } from "./lenders";
 import { Level } from "./levels";
 import { isGuarded, postgresJs } from "./postgres-js";
@@ -33,7 +34,7 @@ export const drizzle: Library = {
             const result = await tx.execute(sql);
             return kind === "mariadb" ? result[0] : (result.rows ?? result);
           };
-          const query = inTurn(rowsOf, kind === "postgres");
+          const query = oneByOne(rowsOf, kind === "postgres");
           return work({ handle: handleOf(tx, new Level(gate)), query, isInTransaction: true, showsStatements: true });
         });
       },
@@ -65,11 +66,11 @@ function handleOf(tx: Native, level: Level): unknown {
       return level.run(true, sql, send);
     },
   };
-  const runner: Runner = {
+  const sender: Sender = {
     run: (mayWrite, send) => level.run(mayWrite, undefined, send),
     iterate: (mayWrite, open) => (level.use(mayWrite), level.gate.check(), open()),
   };
-  return observed(tx, runner, true, own);
+  return observed(tx, sender, true, own);
 }
 
 /** The text of a string or of a `sql` template. */

@@ -1,6 +1,6 @@
 // The types of what blocks get.
 
-import type { Driver, Native } from "./driver";
+import type { Driver, Native } from "../branches/driver";
 
 /** What a block gets: a connection for a pool, and otherwise an object like the one that was passed. */
 export type ConnectionOf<D> = D extends { getConnection(): Promise<infer C> }

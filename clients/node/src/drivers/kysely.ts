@@ -1,7 +1,7 @@
 // Kysely. The handle is another Kysely, whose dialect sends all statements through the gate to one connection.
 
-import { refuseStray } from "../context";
-import { EVICT, type Gate, inTurn, type Library, type Native } from "./driver";
+import { EVICT, type Gate, type Library, type Native, oneByOne } from "../branches/driver";
+import { refuseStray } from "../branches/scopes";
 import { IS_HANDLE } from "./native";
 
 const IS_GUARD = Symbol.for("triumvir.guard");
@@ -42,7 +42,7 @@ export const kysely: Library = {
           const own = { [EVICT]: () => evict(single, connection) };
           const rowsOf = async (sql: string) => (await connection.executeQuery(raw(sql))).rows;
           const handle = handleOf(db, executor, connection, gate);
-          return work({ ...own, handle, query: inTurn(rowsOf, isPostgres), connection, showsStatements: true });
+          return work({ ...own, handle, query: oneByOne(rowsOf, isPostgres), connection, showsStatements: true });
         }),
     };
   },

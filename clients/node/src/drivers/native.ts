@@ -1,11 +1,12 @@
 // A session on one connection of pg or mysql2, whose statements the gate sees below any library.
 
+import { NotPrepared } from "../base/errors";
+import { shared } from "../base/shared";
+import type { Driver, Method, Native, Session } from "../branches/driver";
+import type { Fate } from "../branches/fate";
 import type { BranchGate } from "../branches/gate";
 import { SHARED } from "../branches/mistakes";
-import { NotPrepared } from "../errors";
-import { shared } from "../shared";
-import type { State } from "../state";
-import type { Driver, Method, Native, Session } from "./driver";
+import type { Lender } from "../branches/source";
 
 /** How to talk to the connections of pg, or of mysql2. */
 export interface Wire {
@@ -21,7 +22,7 @@ export interface Wire {
   /** The handle's own method of this name. */
   replacement(name: string | symbol, loan: Loan): Method | undefined;
   /** Lets a call with these arguments fail in the way that its caller expects. */
-  fail(args: Native[], error: unknown, state?: State): unknown;
+  fail(args: Native[], error: unknown, state?: Fate): unknown;
 }
 
 /** What a handle works with. Each handle has its own. */
@@ -30,18 +31,6 @@ export interface Loan {
   lender: Lender;
   /** Calls the driver's own method. */
   call(name: string, ...args: unknown[]): Native;
-}
-
-/** Where the connections of blocks come from. */
-export interface Lender {
-  /** Whether it is one connection, which the application can also reach without the handle. */
-  isSingle?: boolean;
-  /** Whether a query past the handle goes to the caller's block. Otherwise it is refused. */
-  routes?: boolean;
-  /** The connection's own methods, if they are replaced. */
-  originals?: Record<string, Method>;
-  acquire(): Promise<Native>;
-  release(connection: Native, isClosed: boolean): void;
 }
 
 export interface NativeSession extends Session {

@@ -4,8 +4,8 @@
 // ROLLBACK there would undo it. So a row that is written to a pool is committed here, or refused.
 
 import { promisify } from "node:util";
-import { scopes } from "../context";
-import type { Method, Native } from "./driver";
+import type { Method, Native } from "../branches/driver";
+import { scopes } from "../branches/scopes";
 import { raw } from "./kysely";
 import { IS_HANDLE } from "./native";
 import { UNLIMITED } from "./prisma";
@@ -111,7 +111,7 @@ function needsAutocommit(kysely: Native): boolean {
   const executor = kysely.getExecutor?.();
   // Of the two servers, only PostgreSQL has transactional DDL.
   if (!executor || kysely.isTransaction || executor.adapter.supportsTransactionalDdl) return false;
-  const mayBeRouted = scopes().some(({ branch }) => branch?.source.lender?.routes && !branch.visit.isRegistered);
+  const mayBeRouted = scopes().some(({ branch }) => branch?.source.lender?.routes && !branch.entry.isRegistered);
   return !mayBeRouted && !executor.plugins.some((one: Native) => one[IS_HANDLE]);
 }
 

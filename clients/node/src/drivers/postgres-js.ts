@@ -1,8 +1,8 @@
 // postgres.js. Its queries are lazy, and may be fragments of others. So each passes the gate when it is awaited.
 
-import { noteOpened, opening, refuseEarlierWrite, refuseStray } from "../context";
-import { ignore } from "../waiting";
-import { inTurn, type Library, type Method, type Native } from "./driver";
+import { ignore } from "../base/waiting";
+import { type Library, type Method, type Native, oneByOne } from "../branches/driver";
+import { noteOpened, opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
 import { Level } from "./levels";
 
 const IS_GUARDED = Symbol.for("triumvir.guard");
@@ -26,7 +26,7 @@ export const postgresJs: Library = {
     withSession(work, gate) {
       noteOpened(sql);
       return sql.begin((tx: Native) => {
-        const query = inTurn((text) => tx.unsafe(text), true);
+        const query = oneByOne((text) => tx.unsafe(text), true);
         return work({ handle: handleOf(tx, new Level(gate)), query, isInTransaction: true, showsStatements: true });
       });
     },

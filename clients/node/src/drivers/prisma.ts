@@ -1,9 +1,10 @@
 // Prisma 7, with a driver adapter. A client extension shows each operation to the gate.
 
+import { outside } from "../base/context";
+import { shared } from "../base/shared";
+import { EVICT, type Gate, isSelect, type Library, type Native, oneByOne } from "../branches/driver";
 import { STRAY } from "../branches/mistakes";
-import { around, noteOpened, outside, refuseStray } from "../context";
-import { shared } from "../shared";
-import { EVICT, type Gate, inTurn, isSelect, type Library, type Native } from "./driver";
+import { around, noteOpened, refuseStray } from "../branches/scopes";
 import { Level } from "./levels";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.
@@ -39,7 +40,7 @@ export const prisma: Library = {
           plain = tx.$parent;
           const rowsOf = (sql: string) => plain[isSelect(sql) ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql);
           const handle = handleOf(tx, new Level(gate));
-          const query = inTurn(rowsOf, false);
+          const query = oneByOne(rowsOf, false);
           const own = { [EVICT]: () => query(END_SESSION) };
           return work({ ...own, handle, query, isInTransaction: true, showsStatements: true });
         }, UNLIMITED);

@@ -1,11 +1,12 @@
 // Sequelize 6. Its methods `query` and `transaction` are wrapped, so that the queries of a branch pass the gate.
 
+import { shared } from "../base/shared";
+import { isSelect, type Library, type Method, type Native, oneByOne } from "../branches/driver";
+import type { Save } from "../branches/fate";
 import { TEMPORARY_FUNCTION } from "../branches/mistakes";
-import { refuseEarlierWrite, refuseStray } from "../context";
-import { shared } from "../shared";
-import { inTurn, isSelect, type Library, type Method, type Native } from "./driver";
+import { refuseEarlierWrite, refuseStray } from "../branches/scopes";
 import { Level } from "./levels";
-import { markUnstored, noteSave, type Save } from "./objects";
+import { markUnstored, noteSave } from "./objects";
 
 const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
   postgres: "postgres",
@@ -82,7 +83,7 @@ export const sequelize: Library = {
         });
         const options = { ...ONCE, transaction, raw: true, logging: false, supportsSearchPath: false };
         const rowsOf = (sql: string) => send(sql, { ...options, type: isSelect(sql) ? "SELECT" : "RAW" });
-        const query = inTurn(rowsOf, kind === "postgres");
+        const query = oneByOne(rowsOf, kind === "postgres");
         const traits = { isInTransaction: true, showsStatements: true, hasHooks: true };
         const unmark = markUnstored(root.level.gate);
         const failure = await work({ ...traits, handle: transaction, query, isolation, connection, close }).catch(

@@ -1,10 +1,10 @@
 // Recognises pg and mysql2, also below Knex and Drizzle. By properties and not by class, so that none is imported.
 
-import { onConnection } from "./builders";
-import type { Native } from "./driver";
+import type { Native } from "../branches/driver";
+import type { Lender } from "../branches/source";
 import { knexPool, lenders, mysqlPool, pgPool, type Pool, single } from "./lenders";
 import { mysql2 } from "./mysql2";
-import { IS_HANDLE, type Lender, type Wire } from "./native";
+import { IS_HANDLE, type Wire } from "./native";
 import { pg } from "./pg";
 
 export interface Shape {
@@ -24,7 +24,7 @@ const promised = (lend: () => Native) => lend().promise();
 export function shapeOf(given: Native): Shape | undefined {
   if (!given) return undefined;
   if (given.withUserParams) return ofKnex(given);
-  if (given.$client) return ofDrizzle(given.$primary ?? given);
+  if (given.$client) return shapeOf((given.$primary ?? given).$client);
   if (given.connect && typeof given.totalCount === "number") return { core: given, wire: pg, pool: pgPool, wrap: same };
   if (given.getTypeParser && given.query) return { core: given, wire: pg, pool: single, wrap: same };
   const core = [given, given.pool, given.connection].find((one) => one?.promise && one.execute && one.config);
@@ -59,15 +59,4 @@ function ofKnex(knex: Native): Shape | undefined {
     return copy;
   };
   return { core: knex.client, wire, pool: knexPool, wrap };
-}
-
-/** Only a block with Drizzle as its argument gets such a copy. A registered one opens its own transaction. */
-function ofDrizzle(db: Native): Shape | undefined {
-  const below = shapeOf(db.$client);
-  if (!below) return undefined;
-  const wrap = (lend: () => Native) => {
-    const handle = lend();
-    return onConnection(db, below.core, handle, below.wrap(() => handle));
-  };
-  return { ...below, wrap };
 }

@@ -1,11 +1,11 @@
 // What the function of a step chooses: the next step, its time, and children.
 
 import { types } from "node:util";
-import { Malformed, shown } from "../errors";
-import type { State } from "../state";
-import { document } from "../values";
-import type { Claim } from "./claims";
-import { checkLevel, delay, kindOf, type SagaKey, sagaName, TIME_MAX, written } from "./data";
+import { Malformed, shown } from "../base/errors";
+import { document } from "../base/values";
+import type { Attempt } from "../cluster/protocol";
+import { checkLevel, delay, kindOf, type SagaKey, sagaName, TIME_MAX, written } from "../cluster/saga-data";
+import type { State } from "../transaction/state";
 import type { Declared } from "./plan";
 import { Incurable } from "./release";
 
@@ -22,7 +22,7 @@ export class Choice {
 
   constructor(
     private readonly state: State,
-    private readonly claim: Claim,
+    private readonly attempt: Attempt,
     private readonly steps: readonly Declared[],
   ) {}
 
@@ -45,7 +45,7 @@ export class Choice {
   wakeAt(time: Date | number): void {
     this.make("wakeAt", () => {
       const at = types.isDate(time) ? time.getTime() : time;
-      if (!Number.isFinite(at) || at > Number(this.claim.now_millis) + TIME_MAX) {
+      if (!Number.isFinite(at) || at > Number(this.attempt.now_millis) + TIME_MAX) {
         throw new Malformed(`the time is a Date or milliseconds since 1970, at most 100 years ahead: ${shown(time)}`);
       }
       this.timer = { at_millis: String(Math.max(0, Math.ceil(at))) };
@@ -79,9 +79,9 @@ export class Choice {
     const what = `\`${method}\``;
     if (this.isClosed) throw this.state.refuse(`${what} comes after the step's function has returned`);
     this.state.require(what, () => {
-      checkLevel(what, this.claim);
+      checkLevel(what, this.attempt);
       try {
-        if (this.claim.undo) throw new Malformed("a compensation cannot choose a step, set a timer or start a child");
+        if (this.attempt.undo) throw new Malformed("a compensation cannot choose a step, set a timer or start a child");
         change();
       } catch (error) {
         throw new Incurable(`${what}: ${(error as Error).message}`);

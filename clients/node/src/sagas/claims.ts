@@ -2,10 +2,12 @@
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
-import type { Cluster, Log } from "../cluster/cluster";
-import { type Answer, Malformed, Refused, shown } from "../errors";
-import { deferred, Seldom } from "../waiting";
-import { CONTROL, millis } from "./data";
+import { type Answer, Malformed, Refused, shown } from "../base/errors";
+import { deferred, Seldom } from "../base/waiting";
+import type { Engine } from "../branches/fate";
+import type { Log } from "../cluster/cluster";
+import type { Attempt, Next } from "../cluster/protocol";
+import { CONTROL, millis } from "../cluster/saga-data";
 import type { Declaration } from "./plan";
 import type { WorkOptions } from "./worker";
 
@@ -18,34 +20,6 @@ const [LEASE_MIN, LEASE_DEFAULT, LEASE_MAX] = [500, 2000, 300_000];
 // How replicas of 634e3262 refuse today's claim, and for how long they then get the one that they know.
 const TOO_NEW = /unknown field `(worker|claim|lease_millis)`/;
 const FALLBACK = 60_000;
-
-/** An attempt, as the cluster hands it out. */
-export interface Claim {
-  id: string;
-  saga: string;
-  step: string;
-  undo: boolean;
-  input: unknown;
-  results: Record<string, unknown>;
-  key: string;
-  failures: number;
-  timeout_millis: number;
-  lease_millis?: number | null;
-  step_key?: string | null;
-  given_up?: boolean;
-  /** A cluster below feature level 9 sends none of these four. */
-  visit?: number | null;
-  now_millis?: number | null;
-  progress?: unknown;
-  parent?: string | null;
-  local?: { at_millis: number; refusal_undoes: boolean; close?: string | null; expired_before_millis: number } | null;
-}
-
-/** The JSON for `next` in a commit, and the function for the attempt that answers it. */
-export interface Next {
-  claim: string;
-  take(answer: Answer): void;
-}
 
 /** Two replicas that get the same text can answer with the same attempt, which must run only once. */
 interface Ticket {
@@ -67,7 +41,7 @@ export class Claims {
   private readonly notices = new Seldom();
 
   constructor(
-    readonly cluster: Cluster,
+    readonly cluster: Engine,
     private readonly log: Log,
     private readonly kind: string,
     plan: Declaration,
@@ -134,7 +108,7 @@ export class Claimant {
 
   constructor(
     private readonly claims: Claims,
-    private readonly take: (claim: Claim) => void,
+    private readonly take: (attempt: Attempt) => void,
   ) {}
 
   /** Ends when the answer has come or is overdue. An overdue one still gives its attempt to `take`. */
@@ -166,6 +140,6 @@ export class Claimant {
     if (this.ticket === ticket) this.ticket = newTicket();
     if (!answer.id || ticket.taken.includes(answer.id)) return;
     ticket.taken.push(answer.id);
-    this.take(answer as unknown as Claim);
+    this.take(answer as unknown as Attempt);
   }
 }

@@ -1,11 +1,11 @@
 // What the function of a step knows about its attempt.
 
+import { shown } from "../base/errors";
+import type { Attempt } from "../cluster/protocol";
+import { keyOf, type SagaKey } from "../cluster/saga-data";
 import type { Databases } from "../drivers/handles";
-import { shown } from "../errors";
-import type { Transaction } from "../transaction";
+import type { Transaction } from "../transaction/transaction";
 import type { Choice } from "./choice";
-import type { Claim } from "./claims";
-import { keyOf, type SagaKey } from "./data";
 import type { Heartbeats } from "./heartbeats";
 
 /** What every attempt has. `CallAttempt` adds the rest, so that a mock of this type needs no more. */
@@ -87,11 +87,11 @@ export type CallAttempt<Input = unknown> = Call<Input> & Position & Choices & He
 /** An attempt at a step or a local step. */
 export type StepAttempt<Input = unknown, D = Databases> = Step<Input, D> & Position & Choices;
 
-export function contextOf(claim: Claim, choice: Choice, heartbeats: Heartbeats): Omit<CallAttempt, "signal"> {
-  const { saga, input, key, failures, results } = claim;
-  const givenUp = Boolean(claim.given_up);
+export function contextOf(attempt: Attempt, choice: Choice, heartbeats: Heartbeats): Omit<CallAttempt, "signal"> {
+  const { saga, input, key, failures, results } = attempt;
+  const givenUp = Boolean(attempt.given_up);
   function resultOf<R>(step: string, ...otherwise: [R?]): R {
-    const isGivenUp = givenUp && step === claim.step;
+    const isGivenUp = givenUp && step === attempt.step;
     if (!isGivenUp && Object.hasOwn(results, step)) return results[step] as R;
     if (otherwise.length) return otherwise[0] as R;
     throw new RangeError(
@@ -105,14 +105,14 @@ export function contextOf(claim: Claim, choice: Choice, heartbeats: Heartbeats):
     sagaKey: keyOf(saga),
     input,
     key,
-    stepKey: claim.step_key ?? undefined,
+    stepKey: attempt.step_key ?? undefined,
     givenUp,
     failures,
     resultOf,
-    visit: claim.visit || 1,
-    now: new Date(claim.now_millis || Date.now()),
-    parent: claim.parent ?? undefined,
-    progress: claim.progress ?? undefined,
+    visit: attempt.visit || 1,
+    now: new Date(attempt.now_millis || Date.now()),
+    parent: attempt.parent ?? undefined,
+    progress: attempt.progress ?? undefined,
     goTo: (step) => choice.goTo(step),
     end: () => choice.end(),
     wakeAfter: (millis) => choice.wakeAfter(millis),

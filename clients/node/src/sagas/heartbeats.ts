@@ -1,13 +1,12 @@
 // The heartbeats of one attempt at a call.
 
+import { outside } from "../base/context";
+import { type Answer, Refused, shown, TriumvirError } from "../base/errors";
+import { document } from "../base/values";
+import { ignore, Seldom } from "../base/waiting";
 import { DENIED } from "../cluster/exchange";
-import { outside } from "../context";
-import { type Answer, Refused, shown, TriumvirError } from "../errors";
-import type { State } from "../state";
-import { document } from "../values";
-import { ignore, Seldom } from "../waiting";
-import type { Claim } from "./claims";
-import { checkLevel, incurable, written } from "./data";
+import { checkLevel, incurable, written } from "../cluster/saga-data";
+import type { Job } from "./job";
 
 const PERIOD_MAX = 1000;
 // The function waits for so many milliseconds at most.
@@ -15,34 +14,30 @@ const ANSWER_WAIT = 5000;
 // The same for an abort, which waits for the last heartbeat.
 const FLUSH_WAIT = 2000;
 
-/** The worker's own deadline for an attempt. */
-export interface Deadline {
-  extend(millis: number): void;
-  /** The cluster has taken the attempt back. */
-  lose(): void;
-}
-
 export class Heartbeats {
+  /** Whether one has found that its saga is to be undone. */
+  isRecalled = false;
+  /** Whether one has told the call that its worker is stopping. */
+  isHandedBack = false;
+  /** The JSON of the latest progress that the call has given. */
+  progress?: string;
   /** When the next one may be sent, by `performance.now()`. */
   private due = -Infinity;
   /** The JSON of the latest progress, until the cluster has answered a heartbeat with it. */
   private unsent?: string;
   private readonly warnings = new Seldom();
 
-  constructor(
-    private readonly state: State,
-    private readonly claim: Claim,
-    private readonly deadline: Deadline,
-    private readonly isStopping: () => boolean,
-  ) {}
+  constructor(private readonly job: Job) {}
 
   /** A callback that does not await this must not end the process. The attempt's signal tells it to stop. */
   beat(progress: unknown): Promise<void> {
+    const { state, slot } = this.job;
     const beaten = this.check(progress).then(() => {
-      if (this.isStopping() && this.state.phase === "open") {
-        this.state.handBack(new TriumvirError("the worker is stopping, and another one goes on with the call"));
+      if (slot.isStopping() && state.phase === "open") {
+        this.isHandedBack = true;
+        state.askToStop(new TriumvirError("the worker is stopping, and another one goes on with the call"));
       }
-      this.state.signal.throwIfAborted();
+      state.signal.throwIfAborted();
     });
     beaten.catch(ignore);
     return beaten;
@@ -55,29 +50,29 @@ export class Heartbeats {
   }
 
   private async check(progress: unknown): Promise<void> {
-    const { state, claim } = this;
+    const { state, attempt } = this.job;
     if (state.phase !== "open") return;
     const text = state.require("`heartbeat`", () => {
       if (!state.step?.isCall) throw new TypeError("only a call sends heartbeats: a transaction would keep its locks");
-      checkLevel("`heartbeat`", claim);
+      checkLevel("`heartbeat`", attempt);
       return progress === undefined ? this.unsent : incurable(() => written("the progress", progress));
     });
     this.unsent = text;
-    if (text && state.step) state.step.progress = text;
+    if (text) this.progress = text;
     const now = performance.now();
     if (now < this.due || state.signal.aborted) return;
     // Only one is on its way, so that an older progress does not overtake a newer one.
     this.due = Infinity;
     const answer = await outside(() => this.send(text, ANSWER_WAIT)).finally(() => {
-      this.due = now + Math.min(PERIOD_MAX, claim.timeout_millis / 4);
+      this.due = now + Math.min(PERIOD_MAX, attempt.timeout_millis / 4);
     });
     if (answer && this.unsent === text) this.unsent = undefined;
     if (answer && state.phase === "open") this.take(answer);
   }
 
   private async send(progress: string | undefined, wait: number): Promise<Answer | undefined> {
-    const { cluster, id } = this.state;
-    const { saga } = this.claim;
+    const { cluster, id } = this.job.state;
+    const { saga } = this.job.attempt;
     try {
       return await cluster.ask({
         call: "heartbeat",
@@ -95,9 +90,11 @@ export class Heartbeats {
   }
 
   private take({ lost, cancelled, timeout_millis }: Answer): void {
-    if (lost) return this.deadline.lose();
-    if (timeout_millis) this.deadline.extend(Number(timeout_millis));
+    if (lost) return this.job.lose();
+    if (timeout_millis) this.job.extend(Number(timeout_millis));
     if (typeof cancelled !== "string") return;
-    this.state.recall(new TriumvirError(`${this.claim.saga} is to be undone: ${cancelled}`));
+    // It only asks the function to stop, because its compensation must not run beside it.
+    this.isRecalled = true;
+    this.job.state.askToStop(new TriumvirError(`${this.job.attempt.saga} is to be undone: ${cancelled}`));
   }
 }

@@ -1,7 +1,7 @@
-import { checkOptions } from "../checks";
-import { TriumvirError } from "../errors";
-import { shareClasses } from "../shared";
-import { delay, incurable, written } from "./data";
+import { checkOptions } from "../base/checks";
+import { TriumvirError } from "../base/errors";
+import { shareClasses } from "../base/shared";
+import { delay, incurable, written } from "../cluster/saga-data";
 
 /** A step throws this to end its attempt without a failure. Its work is rolled back, and it is asked again later. */
 export class Later extends TriumvirError {

@@ -1,14 +1,13 @@
 // One attempt at a local step, by the rules of docs/internals/local-steps.md.
 
 import { isDeepStrictEqual } from "node:util";
-import { callHooks, giveUp, runWork } from "../attempt";
+import { Refused, serverCode, shown } from "../base/errors";
+import { ignore } from "../base/waiting";
 import type { Branch } from "../branches/branch";
-import { Refused, serverCode, shown } from "../errors";
-import type { Registry } from "../holdings";
-import type { State } from "../state";
-import type { Transaction } from "../transaction";
-import { ignore } from "../waiting";
-import type { Claim } from "./claims";
+import { callHooks, giveUp, runWork } from "../transaction/attempt";
+import type { Registry } from "../transaction/holdings";
+import type { Transaction } from "../transaction/transaction";
+import type { Job } from "./job";
 import { type Marker, Markers } from "./markers";
 import { isDeliberate, reason, Undecided } from "./release";
 import { Side, until } from "./side";
@@ -22,17 +21,15 @@ export class LocalAttempt {
   private hooks?: Promise<unknown>;
 
   constructor(
-    private readonly state: State,
+    private readonly job: Job,
     private readonly registry: Registry,
-    private readonly claim: Claim,
-    private readonly expiry: AbortSignal,
   ) {
-    this.markers = new Markers(new Side(state, registry), claim, expiry);
+    this.markers = new Markers(new Side(job.state.cluster, job, registry), job.attempt, job.expiry);
   }
 
   /** Finds out what the marker holds, and reports that. */
   async run(work: Work, sweeper: Sweeper): Promise<void> {
-    const { state } = this;
+    const { state } = this.job;
     try {
       const { isRefusal, value } = await this.decide(work);
       if (isRefusal) throw new Refused(value);
@@ -49,15 +46,15 @@ export class LocalAttempt {
   }
 
   private async decide(work: Work): Promise<Marker> {
-    const { markers, claim } = this;
+    const { markers, job } = this;
     await markers.findTable();
     if (typeof markers.local.close === "string") return this.refuse(markers.local.close);
-    const earlier = claim.failures ? await this.read() : undefined;
+    const earlier = job.attempt.failures ? await this.read() : undefined;
     if (earlier) return earlier;
     try {
       return await this.commit(work);
     } catch (error) {
-      if (this.expiry.aborted || this.state.leak) throw error;
+      if (this.job.expiry.aborted || this.job.state.leak) throw error;
       if (isDeliberate(error)) return this.refuse(error.message);
       const found = await this.read(error);
       if (!found) throw error;
@@ -68,7 +65,7 @@ export class LocalAttempt {
   }
 
   private async commit(work: Work): Promise<Marker> {
-    const { state, markers } = this;
+    const [{ state }, { markers }] = [this.job, this];
     const marker = { isRefusal: false, value: await runWork(state, this.registry, work) };
     const branch = state.holdings.entered()[0].branch as Branch;
     state.decision = markers.commit(branch, marker).then(
@@ -79,14 +76,14 @@ export class LocalAttempt {
         throw error;
       },
     );
-    await until(this.expiry, state.decision, () => branch);
+    await until(this.job.expiry, state.decision, () => branch);
     return marker;
   }
 
   private conclude(branch?: Branch): void {
-    this.state.phase = "committed";
+    this.job.state.phase = "committed";
     this.hooks = Promise.resolve(branch?.conclude(true))
-      .then(() => callHooks(this.state))
+      .then(() => callHooks(this.job.state))
       .catch(ignore);
   }
 

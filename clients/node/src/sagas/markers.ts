@@ -1,12 +1,12 @@
 // The table `triumvir_step`. Drivers take no parameters from the package, so texts travel as hexadecimal digits.
 
 import { randomUUID } from "node:crypto";
+import { serverCode, shown } from "../base/errors";
 import type { Branch } from "../branches/branch";
 import { DURABLE } from "../branches/postgres";
-import type { Source } from "../drivers/sources";
-import { serverCode, shown } from "../errors";
-import type { Claim } from "./claims";
-import { checkLevel, DAY, word } from "./data";
+import type { Source } from "../branches/source";
+import type { Attempt } from "../cluster/protocol";
+import { checkLevel, DAY, word } from "../cluster/saga-data";
 import { Undecided } from "./release";
 import { isPostgres, type Side } from "./side";
 
@@ -51,19 +51,19 @@ export class Markers {
 
   constructor(
     readonly side: Side,
-    private readonly claim: Claim,
+    private readonly attempt: Attempt,
     private readonly expiry: AbortSignal,
   ) {}
 
-  get local(): NonNullable<Claim["local"]> {
-    const { local, key } = this.claim;
+  get local(): NonNullable<Attempt["local"]> {
+    const { local, key } = this.attempt;
     const isValid = local && [local.at_millis, local.expired_before_millis].every(Number.isSafeInteger);
     if (isValid && /^[\da-f-]{36}$/.test(key)) return local;
-    throw new Undecided(`the cluster has not handed out ${this.claim.step} as a local step`);
+    throw new Undecided(`the cluster has not handed out ${this.attempt.step} as a local step`);
   }
 
   private get kind(): string {
-    return word("a saga's kind", this.claim.saga.split("/")[0]);
+    return word("a saga's kind", this.attempt.saga.split("/")[0]);
   }
 
   /** Creates it if it is missing. */
@@ -78,7 +78,7 @@ export class Markers {
    * library with hooks keeps it until the outcome is known, and its pool may have no other.
    */
   async commit(branch: Branch, { isRefusal, value }: Marker): Promise<void> {
-    const { key, saga, step } = this.claim;
+    const { key, saga, step } = this.attempt;
     const at = this.local.at_millis;
     const [isYoung, text] = isPostgres(branch)
       ? [
@@ -110,7 +110,7 @@ export class Markers {
   async read(): Promise<Marker | undefined> {
     const work = async (branch: Branch) => {
       // The first query sees the same at both levels. With a binary log of statements, InnoDB writes only at this one.
-      if (!isPostgres(branch)) branch.visit = { ...branch.visit, isolation: "repeatable read" };
+      if (!isPostgres(branch)) branch.entry = { ...branch.entry, isolation: "repeatable read" };
       await branch.begin();
       const found = await this.confirmed(branch);
       if (found !== undefined) await branch.giveBack();
@@ -152,7 +152,7 @@ export class Markers {
   private async confirmed(branch: Branch): Promise<string | undefined> {
     const value = isPostgres(branch) ? "encode(convert_to(value, 'UTF8'), 'hex')" : "HEX(value)";
     const both = `concat(CASE WHEN refused THEN 'r' ELSE 'd' END, ${value})`;
-    const found = await branch.ask(`SELECT ${both} FROM ${this.table} WHERE id = '${this.claim.key}'`);
+    const found = await branch.ask(`SELECT ${both} FROM ${this.table} WHERE id = '${this.attempt.key}'`);
     if (found === undefined) return undefined;
     const id = `'${randomUUID()}'`;
     const insert = this.insert(`${id}, '${this.kind}', 0, '-', '-', false, 'null'`);
@@ -165,7 +165,7 @@ export class Markers {
     JSON.parse(value.replace(/^>/, ""));
     if (!value.startsWith(">")) return;
     if (!/^>\s*\{\s*"/.test(value)) throw new TypeError(`the marker holds no choice: ${shown(value)}`);
-    checkLevel("the choice in the marker", this.claim);
+    checkLevel("the choice in the marker", this.attempt);
   }
 
   private async lookForTable(): Promise<string | undefined> {

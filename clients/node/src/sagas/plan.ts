@@ -1,10 +1,10 @@
 // The steps that a worker declares, and their options.
 
-import { checkFunction, checkOptions } from "../checks";
-import { Malformed, shown } from "../errors";
-import type { Isolation } from "../transaction";
+import { checkFunction, checkOptions } from "../base/checks";
+import { Malformed, shown } from "../base/errors";
+import { count, DAY, kindOf, millis, TIME_MAX, word, written } from "../cluster/saga-data";
+import type { Isolation } from "../transaction/transaction";
 import type { CallAttempt, Kind, StepAttempt } from "./context";
-import { count, DAY, kindOf, millis, TIME_MAX, word, written } from "./data";
 
 const STEPS_MAX = 32;
 const OTHERWISE_MAX = 256;

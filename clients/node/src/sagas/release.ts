@@ -1,9 +1,9 @@
 // What the end of an attempt means for its saga.
 
-import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../errors";
-import type { State } from "../state";
-import type { Claim } from "./claims";
-import { CONTROL, DATA_MAX, INCURABLE, needsLevel, written } from "./data";
+import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../base/errors";
+import type { Attempt, Release } from "../cluster/protocol";
+import { CONTROL, DATA_MAX, IS_FATAL, needsLevel, written } from "../cluster/saga-data";
+import type { Job } from "./job";
 import { Later } from "./later";
 
 const REASON_MAX = 1000;
@@ -21,21 +21,10 @@ export class Incurable extends TriumvirError {}
 /** A local step's marker could not be written or read. Whatever the cause, only another attempt can decide. */
 export class Undecided extends TriumvirError {}
 
-/** The fields of the abort request. */
-export interface Release {
-  step?: {
-    stuck?: string;
-    refused?: string;
-    fatal?: string;
-    error?: string;
-    later?: { after_millis: number; progress?: unknown };
-  };
-  traceback?: string;
-}
-
-export function release({ leak, step, isRecalled }: State, error: unknown): Release {
-  if (!step) return {};
-  const trace = step.isLeased ? traceback(error) : undefined;
+export function release(job: Job, error: unknown): Release {
+  const { leak } = job.state;
+  const { isRecalled, isHandedBack, progress } = job.heartbeats;
+  const trace = job.attempt.lease_millis ? traceback(error) : undefined;
   if (leak || (error instanceof Refused && error.word === "not-prepared")) {
     const stuck = reason(`work may be committed outside the transaction: ${leak ?? shown(error)}`);
     return { step: { stuck }, traceback: trace };
@@ -43,18 +32,18 @@ export function release({ leak, step, isRecalled }: State, error: unknown): Rele
   // Even after a refusal, the call may have done a part of its work, which its compensation must undo.
   if (isRecalled) return { step: { later: { after_millis: 0 } } };
   if (error instanceof Later) {
-    if (!step.visit) return { step: { error: needsLevel("`Later`") }, traceback: trace };
+    if (!job.attempt.visit) return { step: { error: needsLevel("`Later`") }, traceback: trace };
     return { step: { later: { after_millis: error.after, progress: error.progress } } };
   }
-  if (step.isHandedBack) {
-    return { step: { later: { after_millis: 0, progress: step.progress && JSON.parse(step.progress) } } };
+  if (isHandedBack) {
+    return { step: { later: { after_millis: 0, progress: progress && JSON.parse(progress) } } };
   }
   if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
-  if (step.malformed !== undefined && step.isLeased && (step.isCall || step.database)) {
-    const why = `the cluster refuses the commit request as malformed: ${step.malformed.slice(0, 200)}`;
+  if (job.malformed !== undefined && job.attempt.lease_millis && (job.isCall || job.database)) {
+    const why = `the cluster refuses the commit request as malformed: ${job.malformed.slice(0, 200)}`;
     return { step: { fatal: reason(why) + TOOK_EFFECT }, traceback: trace };
   }
-  const field = step.isLeased && isFatal(error, step.failures) ? "fatal" : "error";
+  const field = job.attempt.lease_millis && isFatal(error, job.attempt.failures) ? "fatal" : "error";
   return { step: { [field]: reason(shown(error)) }, traceback: trace };
 }
 
@@ -83,7 +72,7 @@ export function traceback(error: unknown): string {
 }
 
 /** The JSON of what a function has returned. It shares its room with the input and the other steps' results. */
-export function resultIn({ step, undo, input, results }: Claim, result: unknown): string {
+export function resultIn({ step, undo, input, results }: Attempt, result: unknown): string {
   if (undo || result == null) return "null";
   let room = DATA_MAX;
   for (const value of [input, ...Object.values({ ...results, [step]: null })]) {
@@ -99,7 +88,7 @@ export function resultIn({ step, undo, input, results }: Claim, result: unknown)
 /** Whether a retry cannot help. */
 function isFatal(error: unknown, failures: number): boolean {
   if (error instanceof Undecided) return false;
-  if (causes(error).some((one) => INCURABLE in one)) return true;
+  if (causes(error).some((one) => IS_FATAL in one)) return true;
   if (causes(error).some((one) => one instanceof Incurable || one instanceof AlreadyDone)) return true;
   return failures >= UNIQUE_FAILURES && UNIQUE_VIOLATION.test(serverCode(error) ?? "");
 }

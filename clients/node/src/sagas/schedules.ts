@@ -1,12 +1,12 @@
 // The requests for the schedules of one kind.
 
-import { checkOptions } from "../checks";
+import { checkOptions } from "../base/checks";
+import { Malformed, shown } from "../base/errors";
+import { document, isText } from "../base/values";
+import type { Abortable } from "../base/waiting";
 import type { Cluster } from "../cluster/cluster";
 import type { Exchange } from "../cluster/exchange";
-import { Malformed, shown } from "../errors";
-import { document, isText } from "../values";
-import type { Abortable } from "../waiting";
-import { word, written } from "./data";
+import { word, written } from "../cluster/saga-data";
 
 /** The options of a schedule. */
 export interface ScheduleOptions<Input = unknown> extends Abortable {

@@ -1,25 +1,25 @@
 // Transactions of the package itself at the database of a local step.
 
+import { abortable, onAbort } from "../base/waiting";
 import { branchFor } from "../branches";
 import type { Branch } from "../branches/branch";
+import { Fate, type StepLimits } from "../branches/fate";
+import type { Source } from "../branches/source";
 import { newId } from "../cluster/clock";
 import type { Cluster } from "../cluster/cluster";
-import { registeredSource, type Source } from "../drivers/sources";
-import type { Registry } from "../holdings";
-import { State } from "../state";
-import type { Isolation } from "../transaction";
-import { abortable, onAbort } from "../waiting";
+import { registeredSource } from "../drivers/sources";
+import type { Registry } from "../transaction/holdings";
+import type { Isolation } from "../transaction/transaction";
 
 export class Side {
-  readonly cluster: Cluster;
   readonly name: string;
-  private readonly step: State["step"];
 
   constructor(
-    { cluster, step }: State,
+    readonly cluster: Cluster,
+    private readonly step: StepLimits,
     private readonly registry: Registry,
   ) {
-    [this.cluster, this.step, this.name] = [cluster, step, String(step?.database)];
+    this.name = String(step.database);
   }
 
   get source(): Source {
@@ -29,7 +29,7 @@ export class Side {
   /** Gives `work` a connection. What it does not commit is rolled back. */
   run<R>(signal: AbortSignal, work: (branch: Branch) => Promise<R>, isolation?: Isolation): Promise<R> {
     // The server may not yet have ended the XA transaction with the attempt's own id.
-    const state = Object.assign(new State(this.cluster, newId(Date.now())), { step: this.step });
+    const state = Object.assign(new Fate(this.cluster, newId(Date.now())), { step: this.step });
     let branch: Branch | undefined;
     const whole = async () => {
       branch = await branchFor({ state, participant: this.name, isRegistered: true, isolation }, this.source);

@@ -1,13 +1,14 @@
 // Checks signals, and sends them at once or with a transaction.
 
 import { randomUUID } from "node:crypto";
-import type { Triumvir } from "../client";
-import { Malformed, Refused, shown, Unavailable, Unknown } from "../errors";
-import type { State } from "../state";
-import type { Transaction } from "../transaction";
-import { isText } from "../values";
-import { type Abortable, ignore } from "../waiting";
-import { word, written } from "./data";
+import { Malformed, Refused, shown, Unavailable, Unknown } from "../base/errors";
+import { isText } from "../base/values";
+import { type Abortable, ignore } from "../base/waiting";
+import type { Signal } from "../cluster/protocol";
+import { word, written } from "../cluster/saga-data";
+import type { Runner } from "../transaction/runner";
+import type { State } from "../transaction/state";
+import type { Transaction } from "../transaction/transaction";
 
 const ID_MAX = 200;
 // With these codes, the cluster says that a saga does not take a signal.
@@ -26,12 +27,6 @@ export interface SignalOptions extends Abortable {
 export interface SignalOrStartOptions<Input = unknown> extends SignalOptions {
   /** The input of the saga, if it has to be started. */
   input?: Input;
-}
-
-/** A checked signal, with the JSON of each field of its request. */
-export interface Signal {
-  saga: string;
-  fields: Record<string, string>;
 }
 
 export function checkedSignalId(id: unknown): string {
@@ -53,26 +48,26 @@ export function signalFields(name: string, value: unknown, id?: string, start?: 
 
 /** Adds a signal to a transaction, which sends it before its commit request. A step may send it at once. */
 export function signalIn(
-  client: Triumvir,
+  runner: Runner,
   transaction: Transaction,
   checked: () => Signal,
   abort?: AbortSignal,
 ): Promise<void> {
-  return client.withOuter(transaction, async (outer) => {
+  return runner.withOuter(transaction, async (outer) => {
     const state = outer as State;
     const signal = state.require(SIGNAL, () => {
       state.checkOwn("signal");
       state.checkNotLocal("send a signal");
       return checked();
     });
-    if (defers(state, signal)) state.signals.push(signal);
+    if (defers(state, signal)) state.errands.signals.push(signal);
     else await sendFromStep(state, signal, abort);
     state.additions++;
   });
 }
 
 /** A signal must not overtake what already waits for the commit. */
-function defers({ step, starts, signals }: State, { saga, fields }: Signal): boolean {
+function defers({ step, errands: { starts, signals } }: State, { saga, fields }: Signal): boolean {
   if (!step || "start" in fields) return true;
   return starts.some(({ name }) => name === saga) || signals.some((one) => one.saga === saga);
 }
@@ -81,8 +76,8 @@ function defers({ step, starts, signals }: State, { saga, fields }: Signal): boo
 async function sendFromStep(state: State, signal: Signal, abort = state.signal): Promise<void> {
   const { cluster, id } = state;
   state.running.push(SIGNAL);
-  const sent = Promise.resolve(state.sending).then(() => cluster.signal(signal, id, abort));
-  state.sending = sent.catch(ignore);
+  const sent = Promise.resolve(state.errands.sending).then(() => cluster.signal(signal, id, abort));
+  state.errands.sending = sent.catch(ignore);
   try {
     await sent;
   } catch (error) {

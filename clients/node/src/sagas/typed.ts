@@ -1,11 +1,11 @@
 // The types with which TypeScript checks a chained declaration. There is no code behind them.
 
+import type { Abortable } from "../base/waiting";
+import type { SagaKey } from "../cluster/saga-data";
 import type { HandleOf } from "../drivers/handles";
-import type { Transaction } from "../transaction";
-import type { Abortable } from "../waiting";
+import type { Transaction } from "../transaction/transaction";
 import type { Call, Choices, Heartbeat, Position } from "./context";
-import type { SagaKey } from "./data";
-import type { SagaDescription } from "./handle";
+import type { SagaDescription } from "./description";
 import type { JoinOptions, LocalOptions, StepOptions } from "./plan";
 import type { Schedule, ScheduleOptions } from "./schedules";
 import type { SignalOptions, SignalOrStartOptions } from "./signals";

@@ -1,20 +1,21 @@
 // How a worker runs its attempts, and stops.
 
-import { attempt } from "../attempt";
-import { checkedId, finished } from "../checks";
-import type { Triumvir } from "../client";
-import type { Cluster, Log } from "../cluster/cluster";
-import { shown, Unavailable } from "../errors";
-import type { Registry } from "../holdings";
-import { State } from "../state";
-import type { Transaction } from "../transaction";
-import { Backoff, ignore, Seldom } from "../waiting";
+import { checkedId, finished } from "../base/checks";
+import { shown, Unavailable } from "../base/errors";
+import { Backoff, ignore, Seldom } from "../base/waiting";
+import type { Engine } from "../branches/fate";
+import type { Log } from "../cluster/cluster";
+import type { Attempt } from "../cluster/protocol";
+import { needsLevel } from "../cluster/saga-data";
+import { runAttempt } from "../transaction/attempt";
+import type { Runner } from "../transaction/runner";
+import { State } from "../transaction/state";
+import type { Transaction } from "../transaction/transaction";
 import { Abandoned } from "./abandoned";
 import { Choice } from "./choice";
-import { type Claim, Claimant, Claims } from "./claims";
+import { Claimant, Claims } from "./claims";
 import { contextOf } from "./context";
-import { needsLevel } from "./data";
-import { type Deadline, Heartbeats } from "./heartbeats";
+import { Job } from "./job";
 import { Later } from "./later";
 import { Leases } from "./leases";
 import { LocalAttempt } from "./local";
@@ -37,18 +38,8 @@ export interface WorkOptions {
   lease?: number;
 }
 
-/** An attempt that the worker has got. Its time and its lease run from then on. */
-interface Job extends Deadline {
-  claim: Claim;
-  state: State;
-  /** Aborts when its time has passed, or it is lost. */
-  expiry: AbortSignal;
-  timer?: NodeJS.Timeout;
-}
-
 export class Worker {
-  private readonly cluster: Cluster;
-  private readonly registry: Registry;
+  private readonly cluster: Engine;
   private readonly log: Log;
   private readonly concurrency: number;
   private readonly signal?: AbortSignal;
@@ -64,7 +55,7 @@ export class Worker {
   private readonly reserved = new Map<unknown, readonly string[]>();
 
   constructor(
-    { cluster, registry, own: log }: Triumvir,
+    private readonly runner: Runner,
     private readonly kind: string,
     private readonly plan: Plan,
     options: WorkOptions,
@@ -73,7 +64,8 @@ export class Worker {
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new TypeError(`concurrency is an integer above 0: ${shown(concurrency)}`);
     }
-    [this.cluster, this.registry, this.log] = [cluster, registry, log];
+    const { cluster, own: log } = runner;
+    [this.cluster, this.log] = [cluster, log];
     [this.concurrency, this.signal] = [concurrency, signal];
     this.claims = new Claims(cluster, log, kind, plan.declaration, options);
     this.leases = new Leases(cluster, kind, this.claims.lease);
@@ -104,7 +96,7 @@ export class Worker {
   /** One slot. */
   private async serve(): Promise<void> {
     const jobs: Job[] = [];
-    const claimant: Claimant = new Claimant(this.claims, (claim) => jobs.push(this.accept(claim, claimant)));
+    const claimant: Claimant = new Claimant(this.claims, (attempt) => jobs.push(this.accept(attempt, claimant)));
     for (let backoff: Backoff | undefined; ;) {
       const { isStopped } = this;
       if (isStopped && !jobs.length) await claimant.answered();
@@ -127,81 +119,60 @@ export class Worker {
     else if (this.warnings.isDue()) this.log.warn(`the worker for ${this.kind} retries its claim: ${shown(error)}`);
   }
 
-  private accept(claim: Claim, claimant: Claimant): Job {
-    const state = new State(this.cluster, checkedId(claim.id));
-    const { kind, database } = this.plan.code.get(claim.step) ?? {};
-    const [millis, isLeased] = [Number(claim.timeout_millis), Boolean(claim.lease_millis)];
-    const next = () => (isLeased && !this.isStopped && !this.abandoned.isFull ? claimant.next() : undefined);
-    const { failures, visit } = claim;
-    state.step = { millis, isCall: kind === "call", database, isLeased, failures, visit, next };
-    state.mayBeBound = true;
-    const expiry = new AbortController();
-    const expire = (why: string) => {
-      const reason = new Error(why);
-      state.cancel(reason);
-      expiry.abort(reason);
-    };
-    const job: Job = {
-      claim,
-      state,
-      expiry: expiry.signal,
-      extend(time) {
-        clearTimeout(job.timer);
-        job.timer = setTimeout(expire, time, "the attempt's time has passed");
-      },
-      lose: () => state.phase === "open" && expire("the cluster has taken the attempt back"),
-    };
-    job.extend(millis);
-    if (isLeased) this.leases.add(state.id, job.lose);
+  private accept(attempt: Attempt, claimant: Claimant): Job {
+    const state = new State(this.cluster, checkedId(attempt.id), this.runner.passedBlock);
+    const job = new Job(state, attempt, this.plan.code.get(attempt.step), {
+      isStopping: () => this.isStopped,
+      next: () => (this.isStopped || this.abandoned.isFull ? undefined : claimant.next()),
+    });
+    if (attempt.lease_millis) this.leases.add(state.id, () => job.lose());
     return job;
   }
 
-  private forget({ state, timer }: Job): void {
-    clearTimeout(timer);
-    this.leases.delete(state.id);
+  private forget(job: Job): void {
+    job.end();
+    this.leases.delete(job.state.id);
   }
 
   private async perform(job: Job): Promise<void> {
-    const { claim, state, expiry } = job;
-    const what = `${claim.saga}: ${claim.undo ? "the compensation of " : ""}${claim.step}`;
-    const code = this.plan.code.get(claim.step);
-    const run = claim.undo ? code?.undo : code?.run;
+    const { attempt, state, expiry, code, heartbeats } = job;
+    const { registry } = this.runner;
+    const what = `${attempt.saga}: ${attempt.undo ? "the compensation of " : ""}${attempt.step}`;
+    const run = attempt.undo ? code?.undo : code?.run;
     if (!code || !run) throw new Error(`${what} is not declared`);
     if (this.leases.mayHaveLapsed) await this.leases.verify(state.id, expiry);
     const { database, isolation } = code;
-    state.isPrompt = !this.slow.has(claim.key) && !claim.failures;
+    state.isPrompt = !this.slow.has(attempt.key) && !attempt.failures;
     state.holdings.reserved = this.reserved.get(run) ?? [];
     state.holdings.isRetried = true;
-    const choice = new Choice(state, claim, this.plan.declaration.steps);
-    const heartbeats = new Heartbeats(state, claim, job, () => this.isStopped);
-    if (state.step?.isCall) state.step.beforeAbort = () => heartbeats.flush();
+    const choice = new Choice(state, attempt, this.plan.declaration.steps);
     let running: Promise<unknown> | undefined;
     const call = async (...args: unknown[]) => {
       running = finished(() => Reflect.apply(run, undefined, args), undefined);
-      return choice.close(resultIn(claim, await running.finally(() => (running = undefined))));
+      return choice.close(resultIn(attempt, await running.finally(() => (running = undefined))));
     };
     const work = (transaction: Transaction): Promise<string> => {
       expiry.throwIfAborted();
-      this.abandoned.checkRoom(claim.key);
-      const step = Object.assign(transaction, contextOf(claim, choice, heartbeats));
+      this.abandoned.checkRoom(attempt.key);
+      const step = Object.assign(transaction, contextOf(attempt, choice, heartbeats));
       return database ? transaction.at(database, (handle) => call(step, handle), { isolation }) : call(step);
     };
     try {
       // The fake's steps need no marker.
       if (database && !this.cluster.standIn) {
-        await new LocalAttempt(state, this.registry, claim, expiry).run(work, this.sweeper);
-      } else await attempt(state, this.registry, async (transaction) => (state.result = await work(transaction)));
+        await new LocalAttempt(job, registry).run(work, this.sweeper);
+      } else await runAttempt(state, registry, async (transaction) => (state.result = await work(transaction)));
     } catch (error) {
       const reserved = state.holdings.toReserve();
       if (reserved !== state.holdings.reserved) this.reserved.set(run, reserved);
       if (this.slow.size >= SLOW_MAX) this.slow.clear();
-      if (state.wasTooSlow) this.slow.add(claim.key);
+      if (state.wasTooSlow) this.slow.add(attempt.key);
       if (error instanceof Later) {
-        if (!claim.visit) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
-      } else if (!isDeliberate(error) && !state.isRecalled && !state.step?.isHandedBack) {
+        if (!attempt.visit) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
+      } else if (!isDeliberate(error) && !heartbeats.isRecalled && !heartbeats.isHandedBack) {
         this.log.warn(`${what} is ${state.phase}: ${traceback(error)}`);
       }
     }
-    if (running) this.abandoned.add(claim.key, what, running);
+    if (running) this.abandoned.add(attempt.key, what, running);
   }
 }

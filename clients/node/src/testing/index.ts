@@ -1,3 +1,3 @@
 export { LocalCluster } from "./cluster";
-export { Fake, type Moment } from "./fake";
-export type { OutboxRow } from "./relay";
+export { Fake, type Moment } from "../fake/fake";
+export type { OutboxRow } from "../fake/relay";

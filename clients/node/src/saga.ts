@@ -1,22 +1,29 @@
-import { checkIsolation } from "../block";
-import { checkName, checkOptions } from "../checks";
-import type { Triumvir } from "../client";
-import { outside } from "../context";
-import type { Databases, HandleOf } from "../drivers/handles";
-import { registeredSource } from "../drivers/sources";
-import { Malformed } from "../errors";
-import type { State } from "../state";
-import type { Transaction } from "../transaction";
-import type { Abortable } from "../waiting";
-import type { CallAttempt, StepAttempt } from "./context";
-import { type SagaKey, sagaName, word, written } from "./data";
+import { checkName, checkOptions } from "./base/checks";
+import { outside } from "./base/context";
+import { Malformed } from "./base/errors";
+import type { Abortable } from "./base/waiting";
+import type { Triumvir } from "./client";
+import { type SagaKey, sagaName, word, written } from "./cluster/saga-data";
+import type { Databases, HandleOf } from "./drivers/handles";
+import { registeredSource } from "./drivers/sources";
 import { SagaHandle } from "./handle";
-import type { Code, JoinOptions, LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./plan";
-import { Plan } from "./plan";
-import { type Schedule, type ScheduleOptions, Schedules } from "./schedules";
-import { drawnId, signalFields, signalIn, type SignalOrStartOptions } from "./signals";
-import type { TypedSaga } from "./typed";
-import { Worker, type WorkOptions } from "./worker";
+import type { CallAttempt, StepAttempt } from "./sagas/context";
+import {
+  type Code,
+  type JoinOptions,
+  type LocalOptions,
+  Plan,
+  type SagaOptions,
+  type StepOptions,
+  type WaitOptions,
+} from "./sagas/plan";
+import { type Schedule, type ScheduleOptions, Schedules } from "./sagas/schedules";
+import { drawnId, signalFields, signalIn, type SignalOrStartOptions } from "./sagas/signals";
+import type { TypedSaga } from "./sagas/typed";
+import { Worker, type WorkOptions } from "./sagas/worker";
+import { checkIsolation } from "./transaction/blocks";
+import type { State } from "./transaction/state";
+import type { Transaction } from "./transaction/transaction";
 
 /**
  * A kind of sagas, which `Triumvir.saga` returns. Only workers need to declare its steps. Inputs, results and signals
@@ -110,7 +117,7 @@ export class Saga<Input = unknown, D = Databases> {
         state.require(`the start of ${this.kind}`, () => {
           state.checkOwn("start");
           state.checkNotLocal("start a saga");
-          state.starts.push(checked());
+          state.errands.starts.push(checked());
           state.additions++;
         });
       } else {
@@ -119,7 +126,7 @@ export class Saga<Input = unknown, D = Databases> {
       }
       return this.handle(key);
     };
-    return this.client.withOuter(options?.transaction ?? undefined, startIn);
+    return this.client.runner.withOuter(options?.transaction ?? undefined, startIn);
   }
 
   /**
@@ -138,7 +145,7 @@ export class Saga<Input = unknown, D = Databases> {
     };
     const transaction = options?.transaction;
     const send = async () => {
-      if (transaction) await signalIn(this.client, transaction, checked);
+      if (transaction) await signalIn(this.client.runner, transaction, checked);
       else await this.client.cluster.signal(checked(), null, options.signal);
       return this.handle(key);
     };
@@ -174,7 +181,7 @@ export class Saga<Input = unknown, D = Databases> {
   async work(options: WorkOptions = {}): Promise<void> {
     checkOptions(options, "concurrency", "signal", "worker", "lease");
     const { kind, plan } = this;
-    const { cluster, registry } = this.client;
+    const { cluster, registry } = this.client.runner;
     if (!plan.declaration.steps.length) throw new Malformed(`the saga ${kind} has no steps: declare them first`);
     for (const [name, { database }] of plan.code) {
       if (!database) continue;
@@ -185,6 +192,6 @@ export class Saga<Input = unknown, D = Databases> {
       registeredSource(registry[database], cluster.standIn !== undefined);
     }
     plan.isSealed = true;
-    await outside(() => new Worker(this.client, kind, plan, options).run());
+    await outside(() => new Worker(this.client.runner, kind, plan, options).run());
   }
 }

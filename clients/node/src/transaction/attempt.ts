@@ -1,20 +1,19 @@
 // One attempt: the work, and then its commit or its abort.
 
-import { countAbort } from "./branches/inbox";
-import { finished } from "./checks";
-import { ABORT_PATIENCE } from "./cluster/cluster";
-import type { Outcome } from "./cluster/exchange";
-import { inside } from "./context";
+import { finished } from "../base/checks";
+import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../base/errors";
+import { abortable, briefly, onAbort } from "../base/waiting";
+import { countAbort } from "../branches/inbox";
+import { inside } from "../branches/scopes";
+import { isFinal, isTransient } from "../branches/transient";
+import { ABORT_PATIENCE } from "../cluster/cluster";
+import type { Outcome } from "../cluster/exchange";
 import { prepareAll } from "./entry";
-import { Conflict, Refused, shown, TriumvirError, Unavailable, Unknown, unwrapped } from "./errors";
 import type { Registry } from "./holdings";
-import { isFinal, isTransient } from "./retries";
-import { release } from "./sagas/release";
 import type { State } from "./state";
 import { Transaction } from "./transaction";
-import { abortable, briefly, onAbort } from "./waiting";
 
-export async function attempt<R>(
+export async function runAttempt<R>(
   state: State,
   registry: Registry,
   work: (transaction: Transaction) => R,
@@ -81,11 +80,14 @@ async function commit(state: State, signal?: AbortSignal): Promise<void> {
   const branches = state.holdings.entered();
   let prepared: Promise<void> | undefined;
   let isRequested = false;
-  const hasSagas = state.starts.length + state.signals.length > 0;
+  const hasSagas = state.errands.starts.length + state.errands.signals.length > 0;
+  state.mayBeBound ||= hasSagas;
   try {
     // The cluster waits only briefly for the request that follows a PREPARE.
-    if (hasSagas) await tellSagas(state, signal);
+    const isAwaited = hasSagas && (await state.errands.send(state, signal));
     if (branches.length) await abortable((prepared = prepareAll(state, branches, state.isPrompt)), signal);
+    // Only a request with `step` commits without parts.
+    if (isAwaited && !state.parts.size) state.result ??= "null";
     isRequested = true;
     await state.cluster.commit(state, signal);
     state.phase = "committed";
@@ -106,25 +108,6 @@ async function commit(state: State, signal?: AbortSignal): Promise<void> {
   }
 }
 
-/** Sends the starts and the signals that depend on the commit. */
-async function tellSagas(state: State, signal?: AbortSignal): Promise<void> {
-  const { cluster, id } = state;
-  const unanswered = (what: string) => (error: unknown) => {
-    throw error instanceof Unknown ? new Unavailable(`nothing is committed: ${what} had no answer`) : error;
-  };
-  state.mayBeBound = true;
-  let isAwaited = state.signals.length > 0;
-  for (const { name, input } of state.starts) {
-    const saga = await cluster.start(name, input, id, signal).catch(unanswered(`the start of ${name}`));
-    isAwaited ||= saga.transaction === id;
-  }
-  for (const one of state.signals) {
-    await cluster.signal(one, id, signal).catch(unanswered(`a signal for ${one.saga}`));
-  }
-  // Only a request with `step` commits without parts.
-  if (isAwaited && !state.parts.size && !state.holdings.all.size) state.result ??= "null";
-}
-
 /** The commit was interrupted. The caller gets `reason` only if nothing is committed. */
 async function findOutcome(state: State, reason: unknown): Promise<void> {
   const outcome = await briefly(abort(state, reason));
@@ -138,13 +121,13 @@ async function findOutcome(state: State, reason: unknown): Promise<void> {
 
 /** Lets the databases roll back what they have prepared. Without this they do it after 30 seconds. */
 export async function giveUp(state: State, error: unknown): Promise<void> {
-  if (state.step?.beforeAbort) await state.step.beforeAbort();
+  if (state.step) await state.step.beforeAbort();
   if (state.mayBeBound || state.prepared.length || state.preparedParts().length) await briefly(abort(state, error));
 }
 
 async function abort(state: State, error: unknown): Promise<Outcome> {
   const { cluster, id, prepared } = state;
-  const released = release(state, error);
+  const released = state.step?.release(error) ?? {};
   // If this word is lost, the work is done again.
   const patience = released.step?.stuck ? cluster.patience : ABORT_PATIENCE;
   const named = [...new Set([...prepared, ...state.preparedParts()])].sort();

@@ -1,7 +1,7 @@
 // The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made.
 
-import { Malformed, shown, TriumvirError } from "../errors";
-import { json } from "../values";
+import { Malformed, shown, TriumvirError } from "../base/errors";
+import { json } from "../base/values";
 
 /** Tells the sagas of one kind apart. */
 export type SagaKey = string | number | bigint;
@@ -10,7 +10,7 @@ export const CONTROL = /[\p{Cc}\p{Cs}]/u;
 const KEY_MAX = 200;
 export const DATA_MAX = 16 * 1024;
 const DEPTH_MAX = 32;
-export const INCURABLE = Symbol.for("triumvir.incurable");
+export const IS_FATAL = Symbol.for("triumvir.incurable");
 export const DAY = 86_400_000;
 export const TIME_MAX = 36_500 * DAY;
 
@@ -98,7 +98,7 @@ export function incurable<R>(check: () => R): R {
   try {
     return check();
   } catch (error) {
-    if (typeof error === "object" && error) Reflect.defineProperty(error, INCURABLE, { value: true });
+    if (typeof error === "object" && error) Reflect.defineProperty(error, IS_FATAL, { value: true });
     throw error;
   }
 }

@@ -1,12 +1,10 @@
 // Delivers rows of the outbox in place of a cluster.
 
-import { newId } from "../cluster/clock";
+import { shown } from "../base/errors";
+import { type Message, parsed } from "../base/values";
 import type { Cluster } from "../cluster/cluster";
-import { shown } from "../errors";
 import { Side } from "../sagas/side";
 import { signalFields } from "../sagas/signals";
-import { State } from "../state";
-import { type Message, parsed } from "../values";
 
 /** A row of the outbox, with the fields of its part. */
 export interface OutboxRow {
@@ -41,15 +39,7 @@ export async function drain(
   take: (at: string, part: string) => Promise<void>,
 ): Promise<void> {
   // As for a local step, which needs no participant either.
-  const step = {
-    millis: 60_000,
-    isCall: false,
-    database: "outbox",
-    isLeased: false,
-    failures: 0,
-    next: () => undefined,
-  };
-  const side = new Side(Object.assign(new State(cluster, newId(Date.now())), { step }), { outbox: database });
+  const side = new Side(cluster, { millis: 60_000, isCall: false, database: "outbox" }, { outbox: database });
   const ask = (sql: (isPostgres: boolean) => string) => side.ask(new AbortController().signal, (is) => [sql(is)]);
   const row = "concat(id, ' ', at, ' ', part)";
   // In hex, the text does not depend on the library or on the session's encoding.

@@ -1,12 +1,11 @@
 // How one saga of the fake moves, by the rules of docs/use/sagas.md and docs/use/saga-paths.md.
 
+import type { Answer } from "../base/errors";
 import { newId } from "../cluster/clock";
-import type { Answer } from "../errors";
-import type { Claim } from "../sagas/claims";
-import { DATA_MAX } from "../sagas/data";
-import type { ChildSaga, FailedAttempt, SagaDescription, SagaHistory } from "../sagas/handle";
+import type { Attempt, Release } from "../cluster/protocol";
+import { DATA_MAX } from "../cluster/saga-data";
+import type { ChildSaga, FailedAttempt, SagaDescription, SagaHistory } from "../sagas/description";
 import type { Declaration, Declared } from "../sagas/plan";
-import type { Release } from "../sagas/release";
 import { Family, type Waited } from "./family";
 import { type Addressee, isPlain, Mailbox } from "./mailbox";
 import { Path, type Visit } from "./path";
@@ -152,7 +151,7 @@ export class Course implements Addressee {
     return this.until <= this.world.now ? step : undefined;
   }
 
-  claim(plan: Declaration & { worker: string; lease_millis: number }): Claim | undefined {
+  claim(plan: Declaration & { worker: string; lease_millis: number }): Attempt | undefined {
     const { visit, tries, isUndoing: undo, input } = this;
     const [step, now] = [this.dueIn(plan), this.world.now];
     if (!visit || !step) return undefined;

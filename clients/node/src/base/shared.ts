@@ -3,7 +3,7 @@
 /** The value that the first copy has made under this name. The number changes with the shape of any such value. */
 export function shared<T>(name: string, make: () => T): T {
   const globals = globalThis as Record<symbol, T | undefined>;
-  return (globals[Symbol.for(`triumvir.1.${name}`)] ??= make());
+  return (globals[Symbol.for(`triumvir.2.${name}`)] ??= make());
 }
 
 /** Makes `instanceof` true also for the objects of another copy. */

@@ -85,7 +85,7 @@ export function firstValue(rows: unknown): unknown {
 }
 
 /** `Session.query` for a function that returns the rows of one statement. With `joins`, it also takes several at once. */
-export function inTurn(rowsOf: (sql: string) => PromiseLike<unknown>, joins: boolean): Session["query"] {
+export function oneByOne(rowsOf: (sql: string) => PromiseLike<unknown>, joins: boolean): Session["query"] {
   return async (statements) => {
     const select = isSelect(statements.at(-1) ?? "") ? statements.at(-1) : undefined;
     const others = select ? statements.slice(0, -1) : statements;

@@ -1,7 +1,7 @@
 // The children of one saga of the fake.
 
-import { DATA_MAX } from "../sagas/data";
-import type { ChildSaga } from "../sagas/handle";
+import { DATA_MAX } from "../cluster/saga-data";
+import type { ChildSaga } from "../sagas/description";
 import type { Declared } from "../sagas/plan";
 import type { Course } from "./course";
 import type { Visit } from "./path";

@@ -1,20 +1,19 @@
 // The connections of registered databases that one transaction holds until its end.
 
-import type { Visit } from "./block";
-import { branchFor } from "./branches";
-import type { Branch } from "./branches/branch";
-import { registeredSource } from "./drivers/sources";
-import { Conflict, NotPrepared } from "./errors";
-import { shared } from "./shared";
+import { Conflict, NotPrepared } from "../base/errors";
+import { shared } from "../base/shared";
+import { deferred } from "../base/waiting";
+import { branchFor } from "../branches";
+import type { Branch, Entry } from "../branches/branch";
+import { registeredSource } from "../drivers/sources";
 import type { State } from "./state";
-import { deferred } from "./waiting";
 
 /** The option `databases` of a client. */
 export type Registry = Readonly<Record<string, object>>;
 
 export interface Held {
   /** That of the first block. */
-  visit: Visit;
+  entry: Entry;
   database: object;
   registry: Registry;
   /** A mock has none. */
@@ -22,7 +21,7 @@ export interface Held {
   opened?: Promise<void>;
   hasBegun?: boolean;
   /** Blocks begin one after another. */
-  turn: Promise<void>;
+  lastBegin: Promise<void>;
   entries: number;
   running: number;
 }
@@ -71,12 +70,12 @@ export class Holdings {
     return this.entered().filter(({ running }) => !running);
   }
 
-  enter(visit: Visit, registry: Registry): Held {
-    const { participant } = visit;
+  enter(entry: Entry, registry: Registry): Held {
+    const { participant } = entry;
     if (!Object.hasOwn(registry, participant)) {
       throw new TypeError(`${participant} is not registered: add it to the option \`databases\` of the client`);
     }
-    const held = this.all.get(participant) ?? this.add(visit, registry);
+    const held = this.all.get(participant) ?? this.add(entry, registry);
     if (held.database !== registry[participant]) {
       throw new NotPrepared(`two clients of this transaction have registered different objects as ${participant}`);
     }
@@ -84,15 +83,15 @@ export class Holdings {
   }
 
   /** Takes the connection for the first block. */
-  async open(held: Held, visit: Visit): Promise<Branch | undefined> {
+  async open(held: Held, entry: Entry): Promise<Branch | undefined> {
     const [{ state }, { registry }] = [this, held];
     for (const participant of this.reserved) {
-      if (!Object.hasOwn(registry, participant) || (state.visited.has(participant) && !this.all.has(participant)))
+      if (!Object.hasOwn(registry, participant) || (state.entered.has(participant) && !this.all.has(participant)))
         continue;
       await this.connect(this.all.get(participant) ?? this.add({ state, participant, isRegistered: true }, registry));
     }
     await this.connect(held);
-    Object.assign(held.visit, visit);
+    Object.assign(held.entry, entry);
     return held.branch;
   }
 
@@ -103,7 +102,7 @@ export class Holdings {
     let hasWarned = false;
     const timer = setInterval(() => {
       if (state.phase !== "open") return clearInterval(timer);
-      const names = this.connected().map(({ visit }) => visit.participant);
+      const names = this.connected().map(({ entry }) => entry.participant);
       if (!names.length) return;
       const text = `${names.join(", ")}: ${INDEPENDENT}`;
       if (performance.now() > until) state.stop(new Conflict(text));
@@ -115,26 +114,26 @@ export class Holdings {
 
   /** Forgets these, and returns them. */
   take(some: Held[]): Held[] {
-    for (const { visit } of some) this.all.delete(visit.participant);
+    for (const { entry } of some) this.all.delete(entry.participant);
     return some;
   }
 
   /** Rolls back. With `some`, the transaction may go on, and enter those again. */
   async abandon(some?: Held[]): Promise<void> {
-    for (const { visit } of some ?? []) this.state.visited.delete(visit.participant);
+    for (const { entry } of some ?? []) this.state.entered.delete(entry.participant);
     await Promise.all((some ? this.take(some) : [...this.all.values()]).map(({ branch }) => branch?.abandon()));
   }
 
-  private add(visit: Visit, registry: Registry): Held {
+  private add(entry: Entry, registry: Registry): Held {
     const held = {
-      visit,
+      entry,
       registry,
-      database: registry[visit.participant],
-      turn: Promise.resolve(),
+      database: registry[entry.participant],
+      lastBegin: Promise.resolve(),
       entries: 0,
       running: 0,
     };
-    this.all.set(visit.participant, held);
+    this.all.set(entry.participant, held);
     return held;
   }
 
@@ -143,7 +142,7 @@ export class Holdings {
       const { state } = this;
       const source = registeredSource(held.database, state.cluster.standIn !== undefined);
       if (!source) return;
-      const branch = await branchFor(held.visit, source);
+      const branch = await branchFor(held.entry, source);
       state.checkOpen();
       held.branch = branch;
       await this.waitFor(held, state.race(branch.open()));
@@ -154,8 +153,8 @@ export class Holdings {
    * Requests that enter two databases in opposite orders can hold all connections of both pools. The one that goes against
    * the order of the names gives way. A wait that is only slow, such as one for a new connection, goes on.
    */
-  private async waitFor({ database, visit }: Held, opened: Promise<void>): Promise<void> {
-    const isAgainstOrder = () => this.connected().some((held) => held.visit.participant > visit.participant);
+  private async waitFor({ database, entry }: Held, opened: Promise<void>): Promise<void> {
+    const isAgainstOrder = () => this.connected().some((held) => held.entry.participant > entry.participant);
     const [wait, start] = [{ holdings: this, database, isAgainstOrder }, performance.now()];
     const cycleWait = CYCLE_WAIT * (1 + Math.random());
     const mustGiveWay = () => {
@@ -173,7 +172,7 @@ export class Holdings {
       if (!mustGiveWay()) return;
       this.hasStarved = true;
       starved.reject(
-        new Conflict(`${visit.participant}: its pool has no free connection, while this transaction holds another`),
+        new Conflict(`${entry.participant}: its pool has no free connection, while this transaction holds another`),
       );
     }, CYCLE_CHECK).unref();
     waiting.add(wait);

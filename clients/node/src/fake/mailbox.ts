@@ -1,6 +1,6 @@
 // The signals of one saga of the fake. A plain wait keeps the first with its name, and the others queue.
 
-import type { QueuedSignal } from "../sagas/handle";
+import type { QueuedSignal } from "../sagas/description";
 import type { Declared } from "../sagas/plan";
 import type { Plans } from "./plans";
 import { bytesOf, CONFLICT, NOT_NOW, refuse } from "./refusal";

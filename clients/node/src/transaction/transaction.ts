@@ -1,13 +1,12 @@
-import { block } from "./block";
-import { checkFunction } from "./checks";
-import type { Native } from "./drivers/driver";
-import type { ConnectionOf, Databases, HandleOf } from "./drivers/handles";
-import { entry } from "./entry";
-import { shown } from "./errors";
+import { checkFunction } from "../base/checks";
+import { shown } from "../base/errors";
+import type { Once } from "../base/receiving";
+import { appended, document, parsed, type Part, writtenPart } from "../base/values";
+import type { Native } from "../branches/driver";
+import type { ConnectionOf, Databases, HandleOf } from "../drivers/handles";
+import { enter } from "./entry";
 import type { Registry } from "./holdings";
-import type { Once } from "./receiving";
 import type { State } from "./state";
-import { appended, document, parsed, type Part, writtenPart } from "./values";
 
 /** An isolation level within one database. */
 export type Isolation = "read committed" | "repeatable read" | "serializable";
@@ -82,8 +81,8 @@ export class Transaction<D = Databases> {
     // Knex is a function, too.
     const isRegistered = typeof second === "function" && typeof third !== "function" && !second.withUserParams;
     const end = isRegistered
-      ? entry(state, this.registry, participant, second, third === undefined ? {} : third)
-      : block(state, participant, second, third, fourth === undefined ? {} : fourth);
+      ? enter(state, this.registry, participant, second, third === undefined ? {} : third)
+      : state.passedBlock(state, participant, second, third, fourth === undefined ? {} : fourth);
     state.blocks.push(end);
     return state.reported(end);
   }

@@ -1,14 +1,15 @@
 // The course of one `at` at a registered database. All such blocks at one database share a branch.
 
-import { blockAt, cannotTakeBack, checkedVisit, claimMessage, prepare, type Visit } from "./block";
-import { checkFunction, checkName, finished } from "./checks";
-import { inside, scopes } from "./context";
-import { NotPrepared, unwrapped } from "./errors";
+import { checkFunction, checkName, finished } from "../base/checks";
+import { NotPrepared, unwrapped } from "../base/errors";
+import type { Entry } from "../branches/branch";
+import { inside, scopes } from "../branches/scopes";
+import { blockAt, cannotTakeBack, checkedEntry, prepare, receive } from "./blocks";
 import type { Held, Registry } from "./holdings";
 import type { State } from "./state";
 import type { AtOptions } from "./transaction";
 
-export async function entry<R>(
+export async function enter<R>(
   state: State,
   registry: Registry,
   participant: string,
@@ -17,26 +18,26 @@ export async function entry<R>(
 ): Promise<Awaited<R>> {
   const what = blockAt(participant);
   const { holdings } = state;
-  const { visit, held } = state.require(what, () => {
+  const { entry, held } = state.require(what, () => {
     checkFunction(work);
     checkName(participant);
     if (!holdings.isEntered(participant)) state.checkNew(participant);
-    const visit = checkedVisit(state, participant, options, true);
-    return { visit, held: holdings.enter(visit, registry) };
+    const entry = checkedEntry(state, participant, options, true);
+    return { entry, held: holdings.enter(entry, registry) };
   });
   // The caller of a joined transaction commits as soon as the outermost block has ended.
   const prepares = state.isForeign && !scopes().some((scope) => scope.state === state && isOfEntry(scope));
   // Blocks at the same database are inside its savepoint.
   state.additions++;
   held.entries++;
-  if (visit.once) state.additions++;
+  if (entry.once) state.additions++;
   const added = () => state.additions - held.entries;
   const before = added();
   state.running.push(what);
   held.running++;
   let isRecoverable = false;
   try {
-    await (held.turn = held.turn.then(() => begin(held, visit)));
+    await (held.lastBegin = held.lastBegin.then(() => begin(state, held, entry)));
     state.checkOpen();
     isRecoverable = options.savepoint === true;
     const result = await state.race(run(held, work, isRecoverable)).finally(() => held.running--);
@@ -59,32 +60,32 @@ export async function entry<R>(
 }
 
 function isOfEntry({ branch, isMock }: ReturnType<typeof scopes>[number]): boolean {
-  return Boolean(branch?.visit.isRegistered ?? isMock);
+  return Boolean(branch?.entry.isRegistered ?? isMock);
 }
 
-async function begin(held: Held, visit: Visit): Promise<void> {
-  const { state, participant, isolation, lock, once } = visit;
+async function begin(state: State, held: Held, entry: Entry): Promise<void> {
+  const { participant, isolation, lock, once } = entry;
   if (!held.hasBegun) {
-    const branch = await state.holdings.open(held, visit);
+    const branch = await state.holdings.open(held, entry);
     await branch?.begin();
     if (branch?.session.afterBegin) await branch.gate.block(() => branch.session.afterBegin?.());
     held.hasBegun = true;
-  } else if (isolation && isolation !== (held.visit.isolation ?? held.branch?.isolation.toLowerCase())) {
+  } else if (isolation && isolation !== (held.entry.isolation ?? held.branch?.isolation.toLowerCase())) {
     throw new NotPrepared(`${participant}: only the first block can set the isolation level, and this one has another`);
-  } else if (lock?.some((statement) => !held.visit.lock?.includes(statement))) {
+  } else if (lock?.some((statement) => !held.entry.lock?.includes(statement))) {
     throw new NotPrepared(`${participant}: only the first block can have the option \`lock\``);
   }
   if (!once) return;
-  held.visit.once = once;
-  await claimMessage(held.visit, held.branch);
+  held.entry.once = once;
+  await receive(held.entry, held.branch);
 }
 
 function run<R>(
-  { branch, database, visit }: Held,
+  { branch, database, entry }: Held,
   work: (handle: unknown) => R,
   savepoint: boolean,
 ): Promise<Awaited<R>> {
-  if (!branch) return inside({ state: visit.state, isMock: true }, () => finished(work, database));
+  if (!branch) return inside({ state: entry.state, isMock: true }, () => finished(work, database));
   const { gate, session } = branch;
   const own = () => work(session.handle);
   return savepoint ? gate.block(() => gate.savepoint(own, undefined, true)) : gate.block(own);
@@ -93,7 +94,7 @@ function run<R>(
 async function prepareJoined(state: State, own: Held): Promise<void> {
   if (own.running) {
     throw new NotPrepared(
-      `${own.visit.participant}: two blocks of a joined transaction overlap. Put both into a third one`,
+      `${own.entry.participant}: two blocks of a joined transaction overlap. Put both into a third one`,
     );
   }
   const all = state.holdings.take(state.holdings.idle());
@@ -106,7 +107,7 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
     state.checkWhole();
   } finally {
     // This service never learns the outcome. The fake ends the branches that it holds.
-    const isHeld = ({ visit }: Held) => state.cluster.standIn && state.parts.has(visit.participant);
+    const isHeld = ({ entry }: Held) => state.cluster.standIn && state.parts.has(entry.participant);
     await Promise.all(all.map((held) => isHeld(held) || held.branch?.abandon()));
   }
 }
@@ -114,8 +115,8 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
 /** Prepares in parallel. It fails only when all have ended: an abort must not overtake a PREPARE. */
 export async function prepareAll(state: State, all: Held[], isPrompt: boolean): Promise<void> {
   const results = await Promise.allSettled(
-    all.map(async ({ visit, branch }) => {
-      state.parts.set(visit.participant, { prepared: await prepare(visit, branch, isPrompt) });
+    all.map(async ({ entry, branch }) => {
+      state.parts.set(entry.participant, { prepared: await prepare(state, entry, branch, isPrompt) });
     }),
   );
   for (const result of results) if (result.status === "rejected") throw result.reason;

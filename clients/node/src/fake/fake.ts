@@ -1,18 +1,17 @@
 import { isDeepStrictEqual } from "node:util";
-import type { Visit } from "../block";
-import type { Branch } from "../branches/branch";
-import { substitute } from "../client";
+import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../base/errors";
+import { faultOf } from "../base/parts";
+import type { Branch, Entry } from "../branches/branch";
+import type { Fate, StandIn } from "../branches/fate";
+import { around } from "../branches/scopes";
 import { newId } from "../cluster/clock";
-import { Cluster, type StandIn } from "../cluster/cluster";
+import { Cluster } from "../cluster/cluster";
 import type { Exchange, Outcome } from "../cluster/exchange";
-import { around } from "../context";
-import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../errors";
-import { faultOf } from "../parts";
-import { stepOf } from "../sagas/data";
-import type { Release } from "../sagas/release";
-import type { Signal } from "../sagas/signals";
-import type { State } from "../state";
-import { Transaction } from "../transaction";
+import type { Release, Signal } from "../cluster/protocol";
+import { stepOf } from "../cluster/saga-data";
+import { substitute } from "../transaction/runner";
+import type { State } from "../transaction/state";
+import { Transaction } from "../transaction/transaction";
 import { CONFLICT, refuse } from "./refusal";
 import { deliver, drain, type OutboxRow } from "./relay";
 import { FakeSagas } from "./sagas";
@@ -110,12 +109,12 @@ export class Fake {
 }
 
 class FakeCluster extends Cluster implements StandIn {
-  override readonly standIn = this;
+  readonly standIn = this;
   readonly sagas: FakeSagas;
   readonly failures: { moment: Moment; error: Error; at?: string }[] = [];
   /** By transaction, the blocks that wait for its end. */
-  readonly held = new Map<string, { visit: Visit; branch?: Branch }[]>();
-  private readonly holders = new Map<string, State>();
+  readonly held = new Map<string, { entry: Entry; branch?: Branch }[]>();
+  private readonly holders = new Map<string, Fate>();
   private readonly outcomes = new Map<string, Outcome>();
   /** By transaction, the sagas that it starts, the signals that arrive with it, and their checks at its commit. */
   private readonly bound = new Map<string, { starting: Set<string>; signals: Signal[]; checks: (() => void)[] }>();
@@ -125,7 +124,7 @@ class FakeCluster extends Cluster implements StandIn {
     this.sagas = new FakeSagas(fake.started);
   }
 
-  claim({ once, state, participant }: Visit): void {
+  takeMessage({ once, state, participant }: Entry): void {
     if (!once) return;
     if (this.fake.received.has(once.join(" "))) throw new AlreadyDone(...once);
     const holder = this.holders.get(once.join(" "));
@@ -135,15 +134,15 @@ class FakeCluster extends Cluster implements StandIn {
     this.holders.set(once.join(" "), state);
   }
 
-  hold(visit: Visit, branch?: Branch): void {
-    const { id } = visit.state;
-    this.reach("prepare", id, visit.participant);
+  hold(entry: Entry, branch?: Branch): void {
+    const { id } = entry.state;
+    this.reach("prepare", id, entry.participant);
     this.checkOpen(id);
-    this.held.set(id, [...(this.held.get(id) ?? []), { visit, branch }]);
+    this.held.set(id, [...(this.held.get(id) ?? []), { entry, branch }]);
   }
 
   async keepRow(at: string, part: string): Promise<void> {
-    const state = around();
+    const state = around() as State | undefined;
     if (state) new Transaction(state).onCommit(() => this.deliver(at, part));
     else await this.deliver(at, part);
   }
@@ -180,15 +179,15 @@ class FakeCluster extends Cluster implements StandIn {
     }
     this.held.delete(id);
     this.outcomes.set(id, "committed");
-    for (const { visit } of held) if (visit.once) this.fake.received.set(visit.once.join(" "), id);
-    for (const { name, input } of state.starts) this.sagas.start(name, JSON.parse(input));
+    for (const { entry } of held) if (entry.once) this.fake.received.set(entry.once.join(" "), id);
+    for (const { name, input } of state.errands.starts) this.sagas.start(name, JSON.parse(input));
     for (const signal of this.boundTo(id).signals) this.sagas.signal(signal, true);
     this.bound.delete(id);
     if (!state.step?.isCall) this.fake.committed.push(transaction);
     if (state.step) this.sagas.commit(id, done);
     // The others get the outcome from `transact`.
-    for (const { visit, branch } of held)
-      if (visit.state.isForeign || !visit.isRegistered) await branch?.conclude(true);
+    for (const { entry, branch } of held)
+      if (entry.state.isForeign || !entry.isRegistered) await branch?.conclude(true);
     this.reach("answer", id);
   }
 
@@ -242,7 +241,7 @@ class FakeCluster extends Cluster implements StandIn {
   }
 
   private checkParts({ id, parts }: Transaction): void {
-    for (const name of this.held.get(id)?.map(({ visit }) => visit.participant) ?? []) {
+    for (const name of this.held.get(id)?.map(({ entry }) => entry.participant) ?? []) {
       if (!parts[name]?.prepared)
         refuse(`work is prepared at ${name}, but add("${name}", { prepared: true }) is missing`);
     }

@@ -1,7 +1,7 @@
 // The visits that one saga of the fake has made.
 
 import { randomUUID } from "node:crypto";
-import type { SagaEvent } from "../sagas/handle";
+import type { SagaEvent } from "../sagas/description";
 import { bytesOf } from "./refusal";
 
 const [VISITS_MAX, RUN_MAX] = [1000, 10_000];

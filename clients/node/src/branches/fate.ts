@@ -1,0 +1,156 @@
+import { AlreadyDone, NotPrepared, shown } from "../base/errors";
+import type { Key } from "../base/receiving";
+import { ignore } from "../base/waiting";
+import type { Cluster } from "../cluster/cluster";
+import type { Branch, Entry } from "./branch";
+
+const ENDED =
+  "the transaction has ended, so this work cannot be part of it: await it inside the transaction. " +
+  "For separate work, use `independent`";
+
+/** What the fake does in place of the table of `once`, of PREPARE, and of a mock's outbox. */
+export interface StandIn {
+  takeMessage(entry: Entry): void;
+  hold(entry: Entry, branch?: Branch): void;
+  keepRow(at: string, part: string): Promise<void>;
+}
+
+/** A cluster, or the fake. */
+export type Engine = Cluster & { readonly standIn?: StandIn };
+
+/** What a branch knows about the step of a saga for which it works. */
+export interface StepLimits {
+  millis: number;
+  isCall: boolean;
+  /** The one database of a local step. */
+  database?: string;
+}
+
+/** What the attempts have saved of one object. */
+export interface Save {
+  /** The id of the last attempt that has tried. */
+  attempt: string;
+  /** A copy of the values in the first save. */
+  values: unknown;
+  /** What the object replaces when it is reloaded. */
+  origin?: object;
+  /** The fields that Sequelize believes to be stored. */
+  stored: Set<string>;
+}
+
+/** Whether a transaction can still commit, and why not. Its branches know no more of it. */
+export class Fate {
+  phase: "open" | "committing" | "committed" | "aborted" | "unknown" = "open";
+  /** Whether another service commits it. */
+  isForeign = false;
+  /** The objects of ORMs that it has saved, and the attempts before it. */
+  saves = new Map<object, Save>();
+  once?: { participant: string; key: Key };
+  /** Settles when the phase is no longer `committing`. */
+  decision?: Promise<void>;
+  /** If it is an attempt at a step of a saga. */
+  step?: StepLimits;
+  /** Why work may have been committed outside of it. */
+  leak?: string;
+  /** Whether a signal or a step's timeout has stopped it. Then nobody waits for running statements. */
+  isCancelled = false;
+  /** A conflict in a database, after which the work is retried whatever error it ends with. */
+  conflict?: string;
+  private failure?: { what: string; cause: unknown };
+  protected stopped?: { reason: unknown };
+  private readonly waiting: ((reason: unknown) => void)[] = [];
+  private controller?: AbortController;
+
+  constructor(
+    readonly cluster: Engine,
+    readonly id: string,
+  ) {}
+
+  get signal(): AbortSignal {
+    this.controller ??= new AbortController();
+    if (this.stopped) this.controller.abort(this.stopped.reason);
+    return this.controller.signal;
+  }
+
+  /** From now on, it cannot commit. */
+  doom(what: string, cause?: unknown): void {
+    this.failure ??= { what, cause };
+  }
+
+  /** Dooms it, and asks for a retry. */
+  lose(conflict: string, cause: unknown): void {
+    this.conflict ??= conflict;
+    this.doom(conflict, cause);
+  }
+
+  /** Dooms it, and returns the error for the code that has made the mistake. */
+  refuse(mistake: string): NotPrepared {
+    this.doom(mistake);
+    if (this.phase !== "open" && this.phase !== "aborted") {
+      this.cluster.warn(`transaction ${this.id} is ${this.phase} without work that came too late: ${mistake}`);
+    }
+    return new NotPrepared(mistake);
+  }
+
+  /** The work has failed. Its blocks stop waiting, and roll back. */
+  stop(reason: unknown): void {
+    if (this.phase !== "open") return;
+    this.phase = "aborted";
+    this.stopped = { reason };
+    this.waiting.forEach((reject) => reject(reason));
+    this.controller?.abort(reason);
+  }
+
+  cancel(reason: unknown): void {
+    this.isCancelled = true;
+    this.stop(reason);
+  }
+
+  /** Aborts only the signal, so that the work can end by itself. */
+  askToStop(reason: unknown): void {
+    (this.controller ??= new AbortController()).abort(reason);
+  }
+
+  /** Waits for `promise`, but not beyond `stop`. */
+  race<T>(promise: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      promise.then(resolve, reject);
+      if (this.stopped) reject(this.stopped.reason);
+      else this.waiting.push(reject);
+    });
+  }
+
+  /** If `transact` reports the failure, a forgotten `await` need not end the process with an unhandled rejection. */
+  reported<T>(promise: Promise<T>): Promise<T> {
+    if (!this.isForeign && (this.phase === "open" || this.phase === "aborted")) promise.catch(ignore);
+    return promise;
+  }
+
+  checkOpen(): void {
+    if (this.phase !== "open") throw this.refuse(ENDED);
+  }
+
+  checkWhole(): void {
+    if (!this.failure) return;
+    const { what, cause } = this.failure;
+    if (cause instanceof AlreadyDone && this.once?.key.join(" ") === `${cause.consumer} ${cause.id}`) throw cause;
+    throw new NotPrepared(`${this.isForeign ? "the transaction must not commit" : "nothing is committed"}: ${what}`, {
+      cause,
+    });
+  }
+
+  /** Runs something that the transaction cannot commit without. */
+  require<R>(what: string, work: () => R): R {
+    try {
+      this.checkOpen();
+      return work();
+    } catch (error) {
+      this.failed(what, error);
+      throw error;
+    }
+  }
+
+  failed(what: string, error: unknown): void {
+    this.doom(`${what} has failed with ${shown(error)}, and the program went on`, error);
+  }
+}

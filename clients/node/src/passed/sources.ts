@@ -1,0 +1,60 @@
+// Finds the driver for what the application passes to a block.
+
+import { NotPrepared } from "../base/errors";
+import { shared } from "../base/shared";
+import { SHARED } from "../branches/mistakes";
+import { scopes } from "../branches/scopes";
+import type { Lender, Source } from "../branches/source";
+import { lenders, single } from "../drivers/lenders";
+import { IS_HANDLE, nativeDriver, type NativeSession } from "../drivers/native";
+import { guardedLender, shapeOf } from "../drivers/shapes";
+import { drizzleWrap } from "./drizzle";
+
+// It does not show the object, which may have a password.
+const NO_ARGUMENT =
+  "the argument of `at` is a pool or a connection of pg or mysql2, or Knex or Drizzle on one of them, and no promise or " +
+  "transaction. Register other libraries with the option `databases` of the client";
+const ROUTES =
+  "`managed` sends a query to the transaction in whose context it runs. A task from a shared queue can have the context " +
+  "of another request. Use `guarded`, and send queries through the handle that `at` gives";
+
+const warnings = shared("warnings", () => new Set<string>());
+
+/**
+ * As `guarded`, for pg, mysql2, Knex and Drizzle. But inside a block that has `database` as its argument, all its queries
+ * use the block's connection. Prefer `guarded`: a task from a shared queue can run in the block of another request.
+ */
+export function managed<D extends object>(database: D): D {
+  const shape = shapeOf(database);
+  if (!shape) throw new TypeError(NO_ARGUMENT);
+  startRouting(guardedLender(shape));
+  if (!warnings.has(ROUTES)) process.emitWarning(ROUTES, "TriumvirWarning");
+  warnings.add(ROUTES);
+  return database;
+}
+
+/** For the argument of a block. */
+export function sourceOf(database: object, mayBeMock: boolean): Source | undefined {
+  const shape = shapeOf(database);
+  if (!shape && mayBeMock && !("withoutPlugins" in database || "then" in database)) return undefined;
+  if (!shape) throw new TypeError(NO_ARGUMENT);
+  if (shape.core[IS_HANDLE]) throw new NotPrepared(SHARED);
+  if (!lenders.has(shape.core)) {
+    // Now it would be too late for the queries before this block.
+    if (shape.pool !== single) {
+      throw new TypeError("wrap the pool in `guarded(…)` or `managed(…)` where you create it, or register it");
+    }
+    startRouting(guardedLender(shape));
+  }
+  const lender = guardedLender(shape);
+  const wrap = Object(database).$client ? drizzleWrap(database, shape, lender) : shape.wrap;
+  return { driver: nativeDriver(shape.wire, lender, wrap), origin: shape.core, lender };
+}
+
+/** From now on, a query past the handle goes to the caller's block, unless that is at a registered database. */
+function startRouting(lender: Lender): void {
+  lender.routes = () => {
+    const branch = scopes().find(({ branch }) => branch?.source.lender === lender && !branch.entry.isRegistered)?.branch;
+    return branch && { isOpen: branch.gate.isOpen, lend: (branch.session as NativeSession).lend };
+  };
+}

@@ -1,0 +1,70 @@
+import type { Attempt, Next, Release } from "../cluster/protocol";
+import type { State, StepHooks } from "../transaction/state";
+import { Heartbeats } from "./heartbeats";
+import type { Code } from "./plan";
+import { release } from "./release";
+
+/** What an attempt asks of the slot of its worker. */
+interface Slot {
+  isStopping(): boolean;
+  next(): Next | undefined;
+}
+
+/** An attempt that the worker has got. Its time and its lease run from then on. */
+export class Job implements StepHooks {
+  readonly millis: number;
+  readonly isCall: boolean;
+  readonly database?: string;
+  readonly heartbeats = new Heartbeats(this);
+  /** Why the cluster has refused the commit request as malformed. */
+  malformed?: string;
+  private readonly controller = new AbortController();
+  /** Aborts when its time has passed, or it is lost. */
+  readonly expiry: AbortSignal = this.controller.signal;
+  private timer?: NodeJS.Timeout;
+
+  constructor(
+    readonly state: State,
+    readonly attempt: Attempt,
+    readonly code: Code | undefined,
+    readonly slot: Slot,
+  ) {
+    [this.millis, this.isCall, this.database] = [Number(attempt.timeout_millis), code?.kind === "call", code?.database];
+    state.step = this;
+    state.mayBeBound = true;
+    this.extend(this.millis);
+  }
+
+  next(): Next | undefined {
+    return this.attempt.lease_millis ? this.slot.next() : undefined;
+  }
+
+  beforeAbort(): Promise<void> {
+    return this.heartbeats.flush();
+  }
+
+  release(error: unknown): Release {
+    return release(this, error);
+  }
+
+  /** Moves the worker's own deadline for the attempt. */
+  extend(millis: number): void {
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.expire("the attempt's time has passed"), millis);
+  }
+
+  /** The cluster has taken the attempt back. */
+  lose(): void {
+    if (this.state.phase === "open") this.expire("the cluster has taken the attempt back");
+  }
+
+  end(): void {
+    clearTimeout(this.timer);
+  }
+
+  private expire(why: string): void {
+    const reason = new Error(why);
+    this.state.cancel(reason);
+    this.controller.abort(reason);
+  }
+}

@@ -1,0 +1,158 @@
+import { checkedId, checkFunction, checkName, checkOptions, finished } from "../base/checks";
+import { shown } from "../base/errors";
+import { shared } from "../base/shared";
+import { abortable, Backoff, ignore } from "../base/waiting";
+import type { Engine } from "../branches/fate";
+import { scopes } from "../branches/scopes";
+import { awaited, isFinal, isTransient } from "../branches/transient";
+import type { Cluster } from "../cluster/cluster";
+import { runAttempt } from "./attempt";
+import type { Registry } from "./holdings";
+import { type PassedBlock, State } from "./state";
+import { Transaction } from "./transaction";
+
+const NESTED = "a nested transaction";
+const NOT_PASSED =
+  "this call runs in the context of another transaction. To join that one, pass it as the option `transaction`. " +
+  "For separate work, use `independent`";
+
+/** The fake's cluster, which all clients use in place of their own. */
+export const substitute = shared<{ cluster?: Engine }>("substitute", () => ({}));
+
+/** The options of `transact` and `begin`. */
+export interface TransactOptions {
+  /** Aborts the transaction. The call rejects with the signal's reason only if nothing is committed. */
+  signal?: AbortSignal;
+  /** If you retry the work yourself: the `firstAttempt` of the failed transaction. Older work wins a conflict. */
+  firstAttempt?: string;
+  /** The transaction to join. The work then commits with that one. */
+  transaction?: Transaction;
+  /** The databases that the work must enter. The transaction fails if one of them has had no block. */
+  databases?: readonly string[];
+}
+
+/** Runs the transactions of one client. Work either joins another transaction, or is retried until it commits. */
+export class Runner {
+  constructor(
+    /** It has the client's logger, also while the fake is in use. */
+    public own: Cluster,
+    public registry: Registry,
+    readonly passedBlock: PassedBlock,
+    private readonly retryOn?: (error: unknown) => boolean,
+  ) {}
+
+  get cluster(): Engine {
+    return substitute.cluster ?? this.own;
+  }
+
+  /** Calls `then` with the transaction to join. If that is committing, its outcome comes first. */
+  withOuter<R>(given: Transaction | undefined, then: (outer?: State) => Promise<R>, asked?: State): Promise<R> {
+    if (given !== undefined) {
+      if (!given?.state) return Promise.reject(new TypeError("`transaction` is none of `transact`"));
+      return given.state.reported(then(given.state));
+    }
+    const outer = scopes().find(({ state }) => {
+      const isOver = state.isForeign && state.phase === "open" && !(state as State).running.length;
+      return !isOver && this.cluster.isSame(state.cluster) !== false;
+    })?.state as State | undefined;
+    if (!outer) return then();
+    const again = () => this.withOuter(given, then, outer);
+    if (outer.phase === "committing" && outer.decision) return outer.decision.catch(ignore).then(again);
+    // If the clusters do not tell, they count as one, so that the work cannot commit alone.
+    if (outer !== asked && !this.cluster.isSame(outer.cluster)) return outer.reported(this.identify(outer).then(again));
+    if (!Object.keys(this.registry).length) return outer.reported(then(outer));
+    // A saga's call promises no atomicity. Any other context may be that of another request.
+    return outer.step?.isCall ? then() : outer.reported(Promise.reject(outer.refuse(NOT_PASSED)));
+  }
+
+  /** Other addresses may be other names of the same replicas. Until that is known, `outer` must not commit. */
+  private async identify(outer: State): Promise<void> {
+    outer.running.push(NESTED);
+    try {
+      await Promise.all([this.cluster, outer.cluster].map((cluster) => cluster.identify()));
+    } catch (error) {
+      outer.failed(NESTED, error);
+      throw error;
+    } finally {
+      outer.leave(NESTED);
+    }
+  }
+
+  run<R>(work: (transaction: Transaction) => R, options: TransactOptions, patience: number) {
+    // A client without databases of its own works with those of the transaction that it is given.
+    const registry = { ...options?.transaction?.registry, ...this.registry };
+    return this.withOuter(options?.transaction, (outer) =>
+      outer ? nested(outer, registry, work, options) : this.retried(work, options, patience),
+    );
+  }
+
+  private async retried<R>(
+    work: (transaction: Transaction) => R,
+    options: TransactOptions,
+    patience: number,
+  ): Promise<Awaited<R>> {
+    check(work, options);
+    const { cluster } = this;
+    const { signal } = options;
+    const until = performance.now() + patience;
+    const backoff = new Backoff();
+    let first = options.firstAttempt === undefined ? undefined : checkedId(options.firstAttempt);
+    // A caller that retries by itself does not say why, and its PREPAREs may be slow.
+    let isPrompt = first === undefined;
+    let reserved: readonly string[] = [...(options.databases ?? [])].sort();
+    const saves: State["saves"] = new Map();
+    for (;;) {
+      let state: State | undefined;
+      try {
+        state = new State(cluster, cluster.localId() ?? (await cluster.fetchId(signal)), this.passedBlock, first);
+        first = state.firstAttempt;
+        state.isPrompt = isPrompt;
+        state.saves = saves;
+        state.holdings.reserved = reserved;
+        state.holdings.isRetried = performance.now() < until;
+        for (const name of options.databases ?? []) state.required.add(name);
+        return await runAttempt(state, this.registry, work, signal);
+      } catch (error) {
+        if (state?.wasTooSlow) isPrompt = false;
+        reserved = state?.holdings.toReserve() ?? reserved;
+        if ((state && state.phase !== "aborted") || state?.leak || isFinal(error) || signal?.aborted) throw error;
+        if (!isTransient(error) && this.retryOn?.(error) !== true) throw error;
+        const down = awaited(error);
+        do {
+          if (performance.now() > until) throw error;
+          await backoff.pause(signal);
+        } while (down.length && !(await cluster.isBack(down, signal)));
+        this.own.warn(`retrying the work: ${shown(error).replace(/\s+/g, " ")}`);
+      }
+    }
+  }
+}
+
+function check(work: unknown, options: TransactOptions): void {
+  checkFunction(work);
+  checkOptions(options, "signal", "firstAttempt", "transaction", "databases");
+  if (options.databases !== undefined && !Array.isArray(options.databases)) {
+    throw new TypeError("`databases` is an array of names");
+  }
+  options.databases?.forEach(checkName);
+  options.signal?.throwIfAborted();
+}
+
+async function nested<R>(
+  state: State,
+  registry: Registry,
+  work: (transaction: Transaction) => R,
+  options: TransactOptions,
+): Promise<Awaited<R>> {
+  state.require(NESTED, () => check(work, options));
+  for (const name of options.databases ?? []) state.required.add(name);
+  state.running.push(NESTED);
+  try {
+    return await abortable(finished(work, new Transaction(state, registry)), options.signal);
+  } catch (error) {
+    state.failed(NESTED, error);
+    throw error;
+  } finally {
+    state.leave(NESTED);
+  }
+}

@@ -1,0 +1,106 @@
+import { NotPrepared } from "../base/errors";
+import type { Written } from "../base/values";
+import type { Method } from "../branches/driver";
+import { type Engine, Fate, type StepLimits } from "../branches/fate";
+import type { Commit, Next, Release } from "../cluster/protocol";
+import { Errands } from "./errands";
+import { Holdings } from "./holdings";
+import type { AtOptions } from "./transaction";
+
+/** What the commit and the abort ask of the worker, if the transaction is an attempt at a step. */
+export interface StepHooks extends StepLimits {
+  /** The claim that goes with the commit, unless the worker wants no more. */
+  next(): Next | undefined;
+  /** Sends the progress of a heartbeat that was dropped. */
+  beforeAbort(): Promise<void>;
+  release(error: unknown): Release;
+}
+
+/** Runs an `at` that has a pool or a connection as its argument. */
+export type PassedBlock = (state: State, name: string, database: object, work: Method, options: AtOptions) => Promise<unknown>;
+
+/** What a transaction has collected for its commit. Nested calls share it. */
+export class State extends Fate implements Commit {
+  readonly parts = new Map<string, Written>();
+  results: Record<string, unknown> = {};
+  /** The blocks and nested calls that have not ended. */
+  readonly running: string[] = [];
+  /** The ends of the blocks. */
+  readonly blocks: Promise<unknown>[] = [];
+  readonly holdings = new Holdings(this);
+  /** The databases that the work must enter. */
+  readonly required = new Set<string>();
+  /** Whether the branches of registered databases say that the commit request follows at once. */
+  isPrompt = true;
+  /** Whether the cluster has aborted it because that request came too late. */
+  wasTooSlow = false;
+  readonly entered = new Set<string>();
+  /** Where this process has prepared work, or has tried to. */
+  readonly prepared: string[] = [];
+  readonly hooks: (() => unknown)[] = [];
+  readonly errands = new Errands();
+  /** How many parts, hooks, starts, signals and children were added. A savepoint cannot take them back. */
+  additions = 0;
+  /** Whether a saga may wait for its outcome. */
+  mayBeBound = false;
+  declare step?: StepHooks;
+  /** For `step` in the commit request: the JSON of the result, or `>` and the whole object. */
+  result?: string;
+
+  constructor(
+    cluster: Engine,
+    id: string,
+    readonly passedBlock: PassedBlock,
+    readonly firstAttempt = id,
+  ) {
+    super(cluster, id);
+  }
+
+  /** The participants where the application has prepared work, also in other services. */
+  preparedParts(): string[] {
+    return [...this.parts].filter(([, part]) => part.prepared).map(([name]) => name);
+  }
+
+  checkOwn(method: string): void {
+    if (this.isForeign) throw new TypeError(`\`${method}\` is for the service that commits: this one has only joined`);
+  }
+
+  checkNotLocal(deed: string): void {
+    const database = this.step?.database;
+    if (!database) return;
+    throw new TypeError(
+      `a local step works only at ${database}, and cannot ${deed}: use \`step\` for that. To send a message or start ` +
+        "a saga from a local step, give its handle to `outbox`",
+    );
+  }
+
+  checkNew(participant: string): void {
+    if (participant !== this.step?.database) this.checkNotLocal(`enter ${participant}`);
+    if (this.step?.isCall)
+      throw new TypeError(`a saga's call has no parts: move the work at ${participant} into a step`);
+    if (this.parts.has(participant) || this.entered.has(participant)) {
+      throw new NotPrepared(
+        `${participant} already has its part of this transaction: do all its work in one block, or register it`,
+      );
+    }
+  }
+
+  /** Throws unless all of the work has ended, and has succeeded. */
+  checkFinished(): void {
+    if (this.stopped) throw this.stopped.reason;
+    this.checkWhole();
+    if (this.running.length) {
+      throw new NotPrepared(`the transaction ends before ${this.running.join(" and ")}: an \`await\` is missing`);
+    }
+    const missing = [...this.required].filter((name) => !this.entered.has(name) && !this.parts.has(name));
+    if (missing.length) {
+      throw new NotPrepared(
+        `nothing is committed: the transaction names ${missing.join(" and ")}, but has no block there`,
+      );
+    }
+  }
+
+  leave(what: string): void {
+    this.running.splice(this.running.indexOf(what), 1);
+  }
+}
