@@ -326,3 +326,23 @@ test("`once` at a later block keeps the earlier ones, also if it must create its
   await assertRows(n, [], [n, n + 1]);
   await assert.rejects(shop.transact(work(nextNumber(), n)), AlreadyDone);
 });
+
+test("a RESET, or a SET in a comment, does not reach the next user of the connection", async (test) => {
+  const orders = plain.library.open("orders", undefined, 1);
+  test.after(() => orders.end());
+  const set = (zone) => (isMysql ? `set time_zone = '${zone}'` : `set time zone '${zone}'`);
+  orders.on(isMysql ? "connection" : "connect", (connection) => connection.query(set("+03:00")));
+  const zone = (db) => plain.value(db.query(isMysql ? "select @@time_zone" : "show timezone"));
+  const inPostgres = ["reset timezone -- why", "reset role; reset session authorization; RESET TIME ZONE;", "reset all"];
+  for (const sql of isMysql ? [`/*!40101 ${set("+04:00")} */`] : inPostgres) {
+    const change = async (db) => {
+      await db.query(sql);
+      assert.notEqual(await zone(db), "+03:00");
+      // After a commit, MariaDB's connection is closed in any case.
+      if (isMysql) raise();
+    };
+    const ended = client({ databases: { orders } }).transact((t) => t.at("orders", change));
+    await (isMysql ? assert.rejects(ended, OutOfStock) : ended);
+    assert.equal(await zone(orders), "+03:00", sql);
+  }
+});

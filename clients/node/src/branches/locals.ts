@@ -7,7 +7,7 @@ import type { Scanned } from "./statements";
 /** By name, the values that settings had before a transaction inside a block. One that is being read has none. */
 export type Former = Map<string, string | undefined>;
 
-const SET = /^set\s+(?:(local)\s+|session\s+(?!authorization\b))?((?:time|session|xml)\s+\w+|[\w."$]+)/i;
+const SET = /^(?:re)?set\s+(?:(local)\s+|session\s+(?!authorization\b))?((?:time|session|xml)\s+\w+|[\w."$]+)/i;
 // The name, which may be a parameter, and the last argument.
 const SET_CONFIG = /\bset_config\s*\(\s*(?:'([\w.$]+)'|\$(\d+)|\?)(?=(?:'[^']*'|[^'])*?,\s*(true|false|\$\d+|\?)\s*\)|)/gi;
 const ALIASES = new Map([

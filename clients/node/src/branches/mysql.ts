@@ -9,7 +9,7 @@ import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
 import { isAcknowledged, look } from "./semisync";
-import { ofMysql, type Scanned } from "./statements";
+import { changesSession, ofMysql, type Scanned } from "./statements";
 
 const XA_FORMAT = 1414943281;
 const NAME_MAX = 40;
@@ -118,10 +118,10 @@ export class Mysql extends Branch {
     return undefined;
   }
 
-  rewritten({ verb, text, words }: Scanned): string {
+  rewritten(statement: Scanned): string {
     // The next user of the connection must not get this setting.
-    if (verb === "set" && !/^set (@\w|statement |transaction )/.test(words)) this.isDirty = true;
-    return verb === "isolate" ? this.nothing : text;
+    if (changesSession(statement, "mariadb")) this.isDirty = true;
+    return statement.verb === "isolate" ? this.nothing : statement.text;
   }
 
   observe(error: unknown, code?: string): unknown {

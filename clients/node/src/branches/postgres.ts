@@ -13,7 +13,7 @@ import { compareIdentity, dueIdentity, failIdentity } from "./identity";
 import { PostgresInbox } from "./inbox";
 import { Locals } from "./locals";
 import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
-import { isolationIn, ofPostgres, rank, type Scanned } from "./statements";
+import { changesSession, isolationIn, ofPostgres, rank, type Scanned } from "./statements";
 import { watchWarnings } from "./warnings";
 
 const READ_ONLY = "default_transaction_read_only";
@@ -50,6 +50,8 @@ export class Postgres extends Branch {
   private settings: string[] = [];
   private strongLocks = "0";
   private unfence: string[] = [];
+  /** RESET ALL has no local form, so its connection is closed if the library allows that. */
+  private isReset = false;
   private isOurs = false;
   private hasBegun = false;
 
@@ -128,14 +130,19 @@ export class Postgres extends Branch {
     return due.length ? due : undefined;
   }
 
-  /** PREPARE would keep a SET for the next user of the connection. */
+  /** PREPARE would keep a SET or a RESET for the next user of the connection. */
   rewritten(statement: Scanned): string {
     const { verb, text, words, start } = statement;
     if (verb === "isolate") return this.canSet(statement) ? text : this.nothing;
-    if (verb !== "set" || /^set (local|transaction|constraints) /.test(words) || this.source.lender?.isSingle)
+    if (!changesSession(statement, "postgres") || this.source.lender?.isSingle) return text;
+    if (words === "reset all ") {
+      this.isReset = true;
       return text;
-    const scope = /^set\s+(session\s+(?!authorization\b|characteristics\b))?/i;
-    return text.slice(0, start) + text.slice(start).replace(scope, "SET LOCAL ");
+    }
+    const scope = /^(re)?set\b\s*(session\s+(?!authorization\b|characteristics\b))?/i;
+    const local = text.slice(0, start) + text.slice(start).replace(scope, "SET LOCAL ");
+    if (!words.startsWith("reset ")) return local;
+    return `${local}\n${/^reset (time zone|session authorization) /.test(words) ? "" : "TO "}DEFAULT`;
   }
 
   observe(error: unknown, code?: string): unknown {
@@ -146,6 +153,10 @@ export class Postgres extends Branch {
     const statements = [...(this.isOurs && !this.session.isInTransaction ? ["ROLLBACK"] : []), ...this.unfence];
     if (statements.length) await this.ask(...statements);
     return true;
+  }
+
+  protected override release(isUsable: boolean, isDone?: boolean): Promise<void> {
+    return super.release(isUsable && !(this.isReset && this.session.close), isDone);
   }
 
   protected async discard(): Promise<void> {

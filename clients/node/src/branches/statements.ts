@@ -27,44 +27,61 @@ const VERBS: [RegExp, Scanned["verb"], string?][] = [
   [/^savepoint /, "savepoint"],
   [/^release /, "release"],
   [/^set transaction .*isolation level /, "isolate"],
-  [/^(set|use) /, "set"],
+  [/^(set|reset|use) /, "set"],
   [/^lock /, "lock"],
 ];
 // In PostgreSQL: a line comment, the start of a comment, the four kinds of quotes, a word, or a semicolon.
 const TOKEN =
   /--[^\n\r]*|\/\*|e'[^'\\]*(?:(?:\\.|'')[^'\\]*)*'|'[^']*'|(\$(?!\d)[\w\x80-\uffff]*\$)|("[^"]*"|[\w\x80-\uffff][\w$\x80-\uffff]*)|;/gis;
-const MYSQL_COMMENTS = /^(?:\s|(?:--\s|#)[^\n]*|\/\*(?!M?!).*?\*\/)*/s;
-const MYSQL_WORD = /`[^`]*`|[@\w$\x80-\uffff]+/g;
+// The same in MariaDB and MySQL, with the same groups. The text of an executable comment counts.
+const MYSQL_TOKEN =
+  /(?:--(?!\S)|#)[^\n]*|\/\*M?!\d*|\/\*.*?\*\/|'[^'\\]*(?:\\.[^'\\]*)*'|()(`[^`]*`|"[^"\\]*(?:\\.[^"\\]*)*"|[@\w$\x80-\uffff]+)|;/gs;
 const WORDS_MAX = 12;
 const LEVELS = ["readuncommitted", "readcommitted", "repeatableread", "serializable"];
 
-const other = (text = ""): Scanned[] => [{ verb: "other", text, words: "", start: 0 }];
-
 export function ofPostgres(sql?: string): Scanned[] {
-  if (typeof sql !== "string" || ORDINARY.test(sql)) return other(sql);
+  return scan(sql, TOKEN);
+}
+
+/**
+ * In an XA transaction, the server itself refuses what is hidden among other statements. Those may also be the body of
+ * a compound statement, so only their settings count, and the mistake of the first.
+ */
+export function ofMysql(sql?: string): Scanned[] {
+  const all = scan(sql, MYSQL_TOKEN);
+  if (all.length === 1 || all[0].mistake) return all;
+  return all.map((one) => (one.verb === "set" ? one : { ...one, verb: "other", mistake: undefined }));
+}
+
+function scan(sql: string | undefined, tokens: RegExp): Scanned[] {
+  if (typeof sql !== "string" || ORDINARY.test(sql)) return [{ verb: "other", text: sql ?? "", words: "", start: 0 }];
   const all: Scanned[] = [];
-  let [from, start, words] = [0, 0, [] as string[]];
-  TOKEN.lastIndex = 0;
-  for (let match; (match = TOKEN.exec(sql));) {
+  let [from, start, words, previous, isInBody] = [0, 0, [] as string[], "", false];
+  tokens.lastIndex = 0;
+  for (let match; (match = tokens.exec(sql));) {
     const [token, dollars, word] = match;
+    if (/^create$/i.test(words[0]) && (word || token === ";")) {
+      // The body of a routine has semicolons. Its END comes where a statement would begin.
+      const pair = `${previous} ${token}`;
+      isInBody = isInBody ? !/^(;|atomic) end$/i.test(pair) : /^begin atomic$/i.test(pair);
+      previous = token;
+    }
     if (token === ";") {
       // An empty statement belongs to the next one.
-      if (!words.length) continue;
+      if (!words.length || isInBody) continue;
       all.push(classified(sql.slice(from, match.index), words, start - from));
       [from, words] = [match.index + 1, []];
-    } else if (token === "/*") TOKEN.lastIndex = endOfComment(sql, TOKEN.lastIndex);
-    else if (dollars) TOKEN.lastIndex = Math.max(sql.indexOf(dollars, TOKEN.lastIndex), match.index) + dollars.length;
+    } else if (token === "/*") tokens.lastIndex = endOfComment(sql, tokens.lastIndex);
+    else if (dollars) tokens.lastIndex = Math.max(sql.indexOf(dollars, tokens.lastIndex), match.index) + dollars.length;
     else if (word && words.length < WORDS_MAX && words.push(word) === 1) start = match.index;
   }
   return words.length || !all.length ? [...all, classified(sql.slice(from), words, start - from)] : all;
 }
 
-/** In an XA transaction, the server itself refuses what is hidden among other statements. */
-export function ofMysql(sql?: string): Scanned[] {
-  if (typeof sql !== "string" || ORDINARY.test(sql)) return other(sql);
-  const text = sql.replace(MYSQL_COMMENTS, "");
-  const statement = classified(sql, text.slice(0, 200).match(MYSQL_WORD)?.slice(0, WORDS_MAX) ?? [], 0);
-  return /;\s*\S/.test(text) && !statement.mistake && statement.verb !== "set" ? other(sql) : [statement];
+/** Whether the statement changes a setting beyond the end of its transaction. In MariaDB, LOCAL means SESSION. */
+export function changesSession({ verb, words }: Scanned, kind: string): boolean {
+  const local = kind === "postgres" ? /^(re)?set (local|transaction|constraints) / : /^set (@\w|statement |transaction )/;
+  return verb === "set" && !local.test(words);
 }
 
 /** The savepoint that a statement names. */

@@ -1,0 +1,28 @@
+// Runs the SQL texts that the scanners of all packages share. The file explains itself.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { changesSession, isolationIn, nameIn, ofMysql, ofPostgres } from "../../dist/branches/statements.js";
+
+const { cases } = JSON.parse(readFileSync(new URL("../../../statements.json", import.meta.url)));
+
+function kindOf(statement, server) {
+  const { verb, mistake } = statement;
+  if (verb === "set") return changesSession(statement, server) ? "set-session" : "set-local";
+  return mistake ? "other-end" : verb.replace("other", "ordinary").replace(" ", "-");
+}
+
+for (const [server, scan] of Object.entries({ postgres: ofPostgres, mariadb: ofMysql })) {
+  // After the first statement, MariaDB itself refuses an end, so only the settings count.
+  const needed = (kinds) => kinds.filter((kind, place) => server === "postgres" || !place || kind === "set-session");
+  for (const given of cases.filter((one) => [server, "both"].includes(one.server))) {
+    test(`the shared statements, in ${server}: ${given.name}`, () => {
+      const found = scan(given.sql);
+      assert.deepEqual(needed(found.map((one) => kindOf(one, server))), needed(given.kinds));
+      assert.equal(found.some(({ mistake }) => mistake), given.kinds.includes("other-end"));
+      if (given.savepoint) assert.equal(nameIn(found[0]), given.savepoint);
+      if (given.kinds[0] === "begin") assert.equal(isolationIn(found[0]), given.isolation);
+    });
+  }
+}
