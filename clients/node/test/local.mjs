@@ -5,6 +5,7 @@ import { after, describe, test } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
 import { Later, Refused } from "triumvir";
+import { RELEASED_MARKERS } from "../dist/cluster/released.js";
 import { guarded, LIBRARIES } from "./libraries.mjs";
 import * as shop from "./shop.mjs";
 
@@ -134,8 +135,28 @@ describe("local steps", () => {
       const rival = (step) => plant("other", Date.now(), [step.key], `{"${key}":1,"${key}":2}`).then(ignore);
       const saga = local.saga("unreportable").local("write", "own", rival, ONCE);
       working(test, saga);
-      const { stuck } = await described(await saga.start(1), ({ error }) => error);
-      assert.match(String(stuck), /duplicate key.*\. The step itself has taken effect$/);
+      const { stuck, took_effect } = await described(await saga.start(1), ({ error }) => error);
+      assert.match(String(stuck), /duplicate key/);
+      assert.equal(took_effect, true);
+    });
+
+    test("the cluster hands out the SQL once, and an older one gets the package's copy", async (test) => {
+      for (const [feature_level, step] of [[11, "handed"], [10, "write"]]) {
+        const asked = [];
+        const change = async (last, forward) => {
+          const [status, answer] = await forward();
+          for (const attempt of [answer, answer.next]) if (attempt?.saga) attempt.feature_level = feature_level;
+          if (last !== "markers") return [status, answer];
+          asked.push(answer);
+          return [status, JSON.parse(JSON.stringify(answer).replaceAll("{step}", "'handed'"))];
+        };
+        const saga = (await behindGateway(test, change, { databases })).saga(`sql-${step}`);
+        const stop = working(test, saga.local("write", "own", ignore, ONCE));
+        await Promise.all([1, 2].map((key) => ending(saga.start(key))));
+        await stop();
+        assert.equal(await count(`kind = 'sql-${step}' and step = '${step}'`), 2);
+        assert.deepEqual(asked, feature_level === 11 ? [RELEASED_MARKERS] : []);
+      }
     });
 
     test("careless functions commit nothing", async (test) => {

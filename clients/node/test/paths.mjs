@@ -6,7 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { Later, Refused } from "triumvir";
 import { declareCalls } from "./paths/calls.mjs";
 import { declareCourses } from "./paths/courses.mjs";
-import { enter, HOUR, kind, queued } from "./paths/world.mjs";
+import { enter, HOUR, kind, queued, results } from "./paths/world.mjs";
 import * as shop from "./shop.mjs";
 
 const { described, ending, gate, ignore, raise, until, workersStopped, working } = shop;
@@ -74,7 +74,7 @@ describe("paths behind a gateway", { concurrency: true }, () => {
   test("an attempt of an older cluster can use none of this", async (test) => {
     const own = await shop.behindGateway(test, async (_, forward) => {
       const [status, answer] = await forward();
-      return [status, answer.saga ? { ...answer, visit: undefined } : { ...answer, next: undefined }];
+      return [status, answer.saga ? { ...answer, visit: undefined, feature_level: undefined } : { ...answer, next: undefined }];
     });
     const uses = {
       goTo: (call) => call.goTo("use"),
@@ -115,6 +115,25 @@ describe("paths behind a gateway", { concurrency: true }, () => {
     const stop = working(test, own.saga("paths-doubt").step("send", send, { timeout: 300_000, pause: 1 }));
     assert.equal(await ending(kind("doubt").start(1)), "done");
     assert.deepEqual(await queued(receiver, 1), [2]);
+    await stop();
+  });
+
+  test("a heartbeat that is delayed does not bring its progress back", async (test) => {
+    let delayed;
+    const own = await shop.behindGateway(test, (last, forward) => {
+      if (last !== "heartbeat" || delayed) return forward();
+      delayed = forward;
+      return [504, "the request is still on its way"];
+    });
+    const progress = async () => (await kind("delayed").handle(1).describe()).progress;
+    async function beat(call) {
+      await call.heartbeat("old");
+      await until(async () => (await call.heartbeat("new").then(progress)) === "new");
+      const [status] = await delayed();
+      return [status, await progress()];
+    }
+    const stop = working(test, kind("delayed", {}, own).call("beat", beat));
+    assert.deepEqual((await results(kind("delayed").start(1))).beat, [200, "new"]);
     await stop();
   });
 

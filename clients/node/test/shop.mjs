@@ -46,13 +46,14 @@ export async function assertRows(n, orders, stock = orders) {
 /** A client behind a gateway. `change` gets the last word of the path, and returns a status and a document. */
 export async function behindGateway(test, change, options) {
   const address = await serve(test, async (request, response) => {
-    const sent = { method: request.method, headers: { "content-type": "application/json" }, body: await text(request) };
+    const body = await text(request);
+    const sent = { method: request.method, headers: { "content-type": "application/json" }, body: body || undefined };
     const forward = async () => {
       const answer = await fetch(`http://${cluster.replicas[0]}${request.url}`, sent);
       const document = await answer.json();
       return document.retry === "same-request" ? setTimeout(50).then(forward) : [answer.status, document];
     };
-    const [status, document] = await change(request.url.split("/").at(-1), forward, request, sent.body);
+    const [status, document] = await change(request.url.split("/").at(-1), forward, request, body);
     response.writeHead(status).end(JSON.stringify(document));
   });
   return client({ replicas: [address], ...options });

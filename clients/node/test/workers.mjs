@@ -124,6 +124,7 @@ function declare() {
     working(test, saga);
     const found = await Promise.all(Object.keys(results).map((key) => stuck(saga.start(key))));
     assert.match(found.map(({ stuck }) => stuck).join(), /17002 bytes.*cannot hold Map.*already/);
+    assert.deepEqual(found.map((one) => Boolean(one.took_effect)), [true, true, false]);
     await saga.handle("map").cancel();
     assert.equal(await ending(saga.handle("map")), "undone");
     const replicas = cluster.replicas.map((one) => one.replace(/\d+$/, (port) => port - 100));
@@ -225,7 +226,8 @@ function declare() {
     const own = await behindGateway(test, (_last, forward, _, body) => {
       const [, field] =
         /"(version|worker|claim|lease_millis|next|fatal|traceback|attempts|pause_millis)":/.exec(body) ?? [];
-      if (!field) return forward();
+      const newer = { feature_level: undefined, visit: undefined };
+      if (!field) return forward().then(([status, answer]) => [status, { ...answer, ...newer }]);
       refused.push(field);
       return [400, { retry: "no", title: "malformed", detail: `unknown field \`${field}\`, expected \`steps\`` }];
     });

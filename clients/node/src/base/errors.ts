@@ -5,6 +5,10 @@ import { shareClasses } from "./shared";
 export interface Answer {
   /** The stable code of an error, such as `TV0057`. */
   code?: string;
+  /** A word for the error, such as `other-input`. New ones can appear. Older replicas give only some errors one. */
+  reason?: string;
+  /** With the reason `unknown-field` or `unknown-variant`: the name or the value that the cluster does not know. */
+  field?: string;
   /** Why the transaction was aborted. */
   cause?: {
     /** The participant that has refused its part, if it was one. */
@@ -49,6 +53,8 @@ export class Unavailable extends TriumvirError {
     message: string,
     /** The participants of the work, if one of them is down. Empty if no replica answers. */
     readonly participants: readonly string[] = [],
+    /** The last answer of the cluster, if one came. */
+    readonly answer?: Answer,
   ) {
     super(message);
   }
@@ -78,7 +84,7 @@ export class Refused extends TriumvirError {
   readonly participant?: string;
   /** The participant's word for the reason, such as `no-money`. */
   readonly word?: string;
-  /** What to tell a user. */
+  /** What to tell a user. A program decides by `answer.reason`. */
   readonly reason: string;
   /** The cluster's error code, such as `TV0064`. */
   readonly code?: string;

@@ -2,6 +2,7 @@
 
 import { causes, serverCode } from "../base/errors";
 import type { Identity } from "../cluster/protocol";
+import { lacksBranchTable } from "../cluster/released";
 import type { Branch } from "./branch";
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
@@ -46,7 +47,7 @@ export async function compareIdentity(branch: Branch, found: string): Promise<vo
       throw branch.error(
         `the connection for ${participant} leads to another database than the cluster's ${participant}: ` +
           `it reaches ${found || "one without an identity"}, and the cluster ${database.identity.value}. Check its URL` +
-          (found.includes("no table triumvir_branch") ? HIDDEN : ""),
+          (lacksBranchTable(found) ? HIDDEN : ""),
       );
     }
   }

@@ -28,7 +28,7 @@ const STRONG_LOCKS =
   "AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
 const WEAK_LOCK = / in (access share|row share|row exclusive|share update exclusive) mode /;
 // The commit waits for the disk and for the standby server, and warns if that wait is cancelled.
-export const DURABLE =
+const DURABLE =
   "(current_setting('synchronous_commit') NOT IN ('off', 'local') OR set_config('synchronous_commit', 'on', true) = 'on') " +
   "AND set_config('client_min_messages', 'warning', true) = 'warning'";
 const HAS_STANDBY = "SELECT '1' WHERE current_setting('synchronous_standby_names') <> ''";

@@ -5,8 +5,20 @@ import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../
 import { document } from "../base/values";
 import { Clock } from "./clock";
 import type { CredentialPaths } from "./credentials";
-import { DENIED, DOWN, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
-import type { Commit, Identity, Release, Signal } from "./protocol";
+import { type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
+import {
+  type Commit,
+  DENIED,
+  DOWN,
+  type Identity,
+  LEVEL,
+  MALFORMED,
+  type MarkerSql,
+  type Release,
+  type Signal,
+  TOO_LARGE,
+} from "./protocol";
+import { predatesPaths, RELEASED_MARKERS } from "./released";
 import { Replicas } from "./replicas";
 import { needsLevel, sagaPath, stepOf } from "./saga-data";
 import { traceContext } from "./trace";
@@ -18,13 +30,6 @@ const BEGIN_PATIENCE = 10_000;
 export const ABORT_PATIENCE = 3000;
 // What the status of the answer to an abort says.
 const OUTCOMES: Partial<Record<number, Outcome>> = { 200: "aborted", 409: "committed", 410: "expired" };
-const MALFORMED = "TV0012";
-// How replicas that do not know feature level 9 refuse its requests and plans.
-const BELOW_LEVEL_9 = [
-  /(\/signals|\/v1\/schedules\/\S+) does not exist/,
-  /unknown field `(history|at_once|per_second|signals|children)`/,
-  /`otherwise` needs `within`/,
-];
 
 export interface Settings extends CredentialPaths {
   replicas?: readonly string[] | string;
@@ -62,6 +67,7 @@ export class Cluster {
   /** The same for all replicas of one cluster. Those of earlier releases do not tell, nor does a new cluster at first. */
   private id?: string;
   clock?: Clock;
+  private markers?: Promise<unknown>;
   private readonly logger: Logger;
 
   constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Settings) {
@@ -158,14 +164,17 @@ export class Cluster {
     if (answer.code === DOWN) {
       this.databases.clear();
       if (!exchange.inDoubt || (await this.settle(commit, signal)) === "aborted") {
-        throw new Unavailable(explain(answer), [...commit.parts.keys()]);
+        throw new Unavailable(explain(answer), [...commit.parts.keys()], answer);
       }
       ({ status, answer } = await send(this, { ...exchange, isUrgent: false }));
     }
     if (status >= 300) {
       // The id may be the reason.
       if (status !== 409) this.clock = undefined;
-      if (commit.step && answer.code === MALFORMED) commit.step.malformed = String(answer.detail);
+      // The reason `bad-result` has one of these codes. A choice that is refused is just as final.
+      if (commit.step && [MALFORMED, TOO_LARGE].includes(String(answer.code))) {
+        commit.step.malformed = String(answer.detail || answer.title);
+      }
       throw new (answer.retry === "new-transaction" ? Conflict : Refused)(explain(answer), { answer });
     }
     commit.results = answer.results as Commit["results"];
@@ -196,6 +205,16 @@ export class Cluster {
     return this.ask({ call: "change", method: "POST", path: `${sagaPath(saga)}/signals`, body, signal });
   }
 
+  /** The statements of local steps, by the kind of database. */
+  async markerSql(level: number): Promise<Record<string, MarkerSql>> {
+    if (level < LEVEL.fields) return RELEASED_MARKERS;
+    this.markers ??= this.ask({ call: "markers", method: "GET", path: "/v1/markers", body: "" }).catch((error) => {
+      this.markers = undefined;
+      throw error;
+    });
+    return this.markers as Promise<Record<string, MarkerSql>>;
+  }
+
   /** Sends a request that succeeds only with the status 200. */
   async ask(exchange: Exchange): Promise<Answer> {
     const { status, answer } = await send(this, exchange);
@@ -205,7 +224,7 @@ export class Cluster {
       // It says nothing about an earlier try.
       throw new Unknown(`the change may be made, so retry the call: ${explain(answer)}`, "", answer);
     }
-    const isTooNew = BELOW_LEVEL_9.some((pattern) => pattern.test(String(answer.detail)));
+    const isTooNew = predatesPaths(answer, exchange.path);
     const message = isTooNew ? `${needsLevel("this request")} (${answer.detail})` : explain(answer);
     const refusal = new Refused(message, { answer });
     if (exchange.inDoubt) this.doubtful.add(refusal);
@@ -238,7 +257,7 @@ export class Cluster {
       signal,
     }).catch((error) => {
       throw error instanceof Refused && error.answer?.code === DOWN
-        ? new Unavailable(error.message, participants)
+        ? new Unavailable(error.message, participants, error.answer)
         : error;
     });
     this.clock = new Clock(checkedId(answer.id));

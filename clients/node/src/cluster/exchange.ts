@@ -5,6 +5,8 @@ import { type Answer, Refused, Unavailable, Unknown } from "../base/errors";
 import { parsed } from "../base/values";
 import { Backoff } from "../base/waiting";
 import type { Cluster } from "./cluster";
+import { DOWN } from "./protocol";
+import { withFields } from "./released";
 import { Requests } from "./requests";
 import type { Reply, Request, Silence } from "./transport";
 
@@ -17,10 +19,6 @@ export interface Logger {
   warn(message: string): unknown;
 }
 
-/** The code for a participant that is down. */
-export const DOWN = "TV0057";
-/** The code for a caller whose token has expired, who is revoked, or who lacks a permission. */
-export const DENIED = "TV0053";
 // By call, a field that tells the answer of a replica from that of a gateway. Each error has `retry`.
 const SIGNS = {
   begin: "participants",
@@ -29,6 +27,7 @@ const SIGNS = {
   claim: "leader",
   renew: "lost",
   heartbeat: "lost",
+  markers: "postgres",
   schedule: "schedules",
   describe: "state",
   change: "state",
@@ -118,7 +117,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
     const elapsed = performance.now() - start;
     if (elapsed > (exchange.patience ?? cluster.patience)) {
       exchange.inDoubt ||= requests.open.length > 0;
-      throw givenUp(cluster, exchange, reason);
+      throw givenUp(cluster, exchange, reason, "answer" in reply ? reply.answer : undefined);
     }
     // The first one tells that something is wrong. The others come several times a second.
     if (!isExpected && !FREQUENT.includes(call) && !warnings++) cluster.warn(`asking another replica: ${reason}`);
@@ -137,7 +136,7 @@ function read(reply: Reply, call: Exchange["call"]): Final | (Silence & { isWron
   const { status, text } = reply;
   try {
     const answer = parsed(text) as Answer;
-    if ((status < 300 ? SIGNS[call] : "retry") in answer) return { status, answer };
+    if ((status < 300 ? SIGNS[call] : "retry") in answer) return { status, answer: withFields(answer) };
   } catch {
     // It is no JSON object.
   }
@@ -145,9 +144,9 @@ function read(reply: Reply, call: Exchange["call"]): Final | (Silence & { isWron
   return { reason: `status ${status} without a document of Triumvir`, wasSent: true, isWrong };
 }
 
-function givenUp(cluster: Cluster, { call, method, id, inDoubt }: Exchange, reason: string): Error {
+function givenUp(cluster: Cluster, { call, method, id, inDoubt }: Exchange, reason: string, answer?: Answer): Error {
   const { replicas } = cluster;
-  if (call === "claim" || FREQUENT.includes(call)) return new Unavailable(reason + replicas.advice());
+  if (call === "claim" || FREQUENT.includes(call)) return new Unavailable(reason + replicas.advice(), [], answer);
   cluster.clock = undefined;
   const text = `none of the replicas ${replicas.all.join(", ")} could answer in time: ${reason}`;
   if (call === "change" && inDoubt)
@@ -155,7 +154,7 @@ function givenUp(cluster: Cluster, { call, method, id, inDoubt }: Exchange, reas
   if (call === "schedule" && inDoubt && method !== "GET")
     return new Unknown(`the schedule may be changed, so retry the call: ${text}`);
   if (call === "abort" || (call === "commit" && inDoubt)) return new Unknown(text, id);
-  return new Unavailable(text + replicas.advice());
+  return new Unavailable(text + replicas.advice(), [], answer);
 }
 
 export function mayBeApplied(answer: Answer): boolean {

@@ -3,6 +3,27 @@
 import type { Answer } from "../base/errors";
 import type { Written } from "../base/values";
 
+/** The code for a participant that is down. */
+export const DOWN = "TV0057";
+/** The code for a caller whose token has expired, who is revoked, or who lacks a permission. */
+export const DENIED = "TV0053";
+export const [TOO_LARGE, MALFORMED] = ["TV0011", "TV0012"];
+
+/** The feature levels that have changed what a worker may send. */
+export const LEVEL = {
+  sagas: 7,
+  /** It adds `next`, `fatal` and `traceback`. */
+  leases: 8,
+  /** It adds choices, heartbeats and `later`. */
+  paths: 9,
+  /** It adds `took_effect`, the numbers of heartbeats, and the SQL of markers. */
+  fields: 11,
+};
+
+/** The statements of local steps for one kind of database. They have placeholders such as `{table}`. */
+export type MarkerSql = Record<"find" | "insert" | "read" | "has_expired" | "delete_expired", string> &
+  Record<"create" | "confirm", string[]>;
+
 /** An attempt, as the cluster hands it out. */
 export interface Attempt {
   id: string;
@@ -14,6 +35,7 @@ export interface Attempt {
   key: string;
   failures: number;
   timeout_millis: number;
+  feature_level?: number;
   lease_millis?: number | null;
   step_key?: string | null;
   given_up?: boolean;
@@ -48,6 +70,7 @@ export interface Release {
     stuck?: string;
     refused?: string;
     fatal?: string;
+    took_effect?: string;
     error?: string;
     later?: { after_millis: number; progress?: unknown };
   };

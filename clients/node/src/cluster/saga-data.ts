@@ -2,6 +2,8 @@
 
 import { Malformed, shown, TriumvirError } from "../base/errors";
 import { json } from "../base/values";
+import { type Attempt, LEVEL } from "./protocol";
+import { levelOf } from "./released";
 
 /** Tells the sagas of one kind apart. */
 export type SagaKey = string | number | bigint;
@@ -58,8 +60,8 @@ export function delay(what: string, time: number): number {
 }
 
 /** An older replica could drop the fields that it does not know. */
-export function checkLevel(what: string, { visit }: { visit?: number | null }): void {
-  if (!visit) throw new TriumvirError(needsLevel(what));
+export function checkLevel(what: string, attempt: Attempt): void {
+  if (levelOf(attempt) < LEVEL.paths) throw new TriumvirError(needsLevel(what));
 }
 
 export function needsLevel(what: string): string {

@@ -2,8 +2,9 @@
 
 import { shown } from "../base/errors";
 import { type Message, parsed } from "../base/values";
+import type { Branch } from "../branches/branch";
 import type { Cluster } from "../cluster/cluster";
-import { Side } from "../sagas/side";
+import { isPostgres, Side } from "../sagas/side";
 import { signalFields } from "../sagas/signals";
 
 /** A row of the outbox, with the fields of its part. */
@@ -40,12 +41,12 @@ export async function drain(
 ): Promise<void> {
   // As for a local step, which needs no participant either.
   const side = new Side(cluster, { millis: 60_000, isCall: false, database: "outbox" }, { outbox: database });
-  const ask = (sql: (isPostgres: boolean) => string) => side.ask(new AbortController().signal, (is) => [sql(is)]);
+  const ask = (sql: (branch: Branch) => string) => side.ask(new AbortController().signal, (on) => [sql(on)]);
   const row = "concat(id, ' ', at, ' ', part)";
   // In hex, the text does not depend on the library or on the session's encoding.
-  const hex = (isPostgres: boolean) => (isPostgres ? `encode(convert_to(${row}, 'UTF8'), 'hex')` : `HEX(${row})`);
+  const hex = (branch: Branch) => (isPostgres(branch) ? `encode(convert_to(${row}, 'UTF8'), 'hex')` : `HEX(${row})`);
   for (;;) {
-    const found = await ask((isPostgres) => `SELECT ${hex(isPostgres)} FROM triumvir_outbox ORDER BY id LIMIT 1`);
+    const found = await ask((branch) => `SELECT ${hex(branch)} FROM triumvir_outbox ORDER BY id LIMIT 1`);
     if (!found) return;
     const [id, at, ...part] = Buffer.from(found, "hex").toString().split(" ");
     await take(at, part.join(" "));

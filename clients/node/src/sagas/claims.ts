@@ -7,6 +7,7 @@ import { deferred, Seldom } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import type { Attempt, Next } from "../cluster/protocol";
+import { predatesLeases } from "../cluster/released";
 import { CONTROL, millis } from "../cluster/saga-data";
 import type { Declaration } from "./plan";
 import type { WorkOptions } from "./worker";
@@ -17,8 +18,7 @@ const CLAIM_WAIT = 1000;
 const OVERDUE = 1000;
 const NAME_MAX = 128;
 const [LEASE_MIN, LEASE_DEFAULT, LEASE_MAX] = [500, 2000, 300_000];
-// How replicas of 634e3262 refuse today's claim, and for how long they then get the one that they know.
-const TOO_NEW = /unknown field `(worker|claim|lease_millis)`/;
+// For how long replicas of 634e3262 get the claim that they know, after they have refused today's.
 const FALLBACK = 60_000;
 
 /** Two replicas that get the same text can answer with the same attempt, which must run only once. */
@@ -88,7 +88,7 @@ export class Claims {
       this.note(answer.notice);
       return answer;
     } catch (error) {
-      if (isOld || !(error instanceof Refused) || !TOO_NEW.test(error.message)) throw error;
+      if (isOld || !(error instanceof Refused) || !predatesLeases(error.answer)) throw error;
       this.oldUntil = performance.now() + FALLBACK;
       return this.ask(text);
     }

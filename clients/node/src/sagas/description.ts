@@ -99,6 +99,8 @@ export interface SagaDescription {
   cause?: string | null;
   /** Why it needs an operator. */
   stuck?: string | null;
+  /** Whether the step at which it is stuck has done its work, although that could not be recorded. */
+  took_effect?: boolean;
   /** How many attempts at the current step have failed. */
   failures?: number;
   /** Why the last attempt at the current step has failed. */

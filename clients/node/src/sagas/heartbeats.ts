@@ -4,7 +4,7 @@ import { outside } from "../base/context";
 import { type Answer, Refused, shown, TriumvirError } from "../base/errors";
 import { document } from "../base/values";
 import { ignore, Seldom } from "../base/waiting";
-import { DENIED } from "../cluster/exchange";
+import { DENIED, LEVEL } from "../cluster/protocol";
 import { checkLevel, incurable, written } from "../cluster/saga-data";
 import type { Job } from "./job";
 
@@ -25,6 +25,8 @@ export class Heartbeats {
   private due = -Infinity;
   /** The JSON of the latest progress, until the cluster has answered a heartbeat with it. */
   private unsent?: string;
+  /** How many were sent. The cluster ignores a progress that a higher number has overtaken. */
+  private count = 0;
   private readonly warnings = new Seldom();
 
   constructor(private readonly job: Job) {}
@@ -61,7 +63,7 @@ export class Heartbeats {
     if (text) this.progress = text;
     const now = performance.now();
     if (now < this.due || state.signal.aborted) return;
-    // Only one is on its way, so that an older progress does not overtake a newer one.
+    // Only one is on its way, because an older cluster cannot tell which progress is newer.
     this.due = Infinity;
     const answer = await outside(() => this.send(text, ANSWER_WAIT)).finally(() => {
       this.due = now + Math.min(PERIOD_MAX, attempt.timeout_millis / 4);
@@ -73,12 +75,13 @@ export class Heartbeats {
   private async send(progress: string | undefined, wait: number): Promise<Answer | undefined> {
     const { cluster, id } = this.job.state;
     const { saga } = this.job.attempt;
+    const number = this.job.level >= LEVEL.fields && String(++this.count);
     try {
       return await cluster.ask({
         call: "heartbeat",
         method: "POST",
         path: `/v1/claims/${saga.split("/")[0]}/heartbeat`,
-        body: document({ attempt: `"${id}"`, ...(progress === undefined ? {} : { progress }) }),
+        body: document({ attempt: `"${id}"`, ...(number && { number }), ...(progress && { progress }) }),
         patience: PERIOD_MAX,
         signal: AbortSignal.timeout(wait),
       });

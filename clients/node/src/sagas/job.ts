@@ -1,4 +1,5 @@
-import type { Attempt, Next, Release } from "../cluster/protocol";
+import { type Attempt, LEVEL, type Next, type Release } from "../cluster/protocol";
+import { levelOf } from "../cluster/released";
 import type { State, StepHooks } from "../transaction/state";
 import { Heartbeats } from "./heartbeats";
 import type { Code } from "./plan";
@@ -18,6 +19,9 @@ export class Job implements StepHooks {
   readonly heartbeats = new Heartbeats(this);
   /** Why the cluster has refused the commit request as malformed. */
   malformed?: string;
+  /** Whether the function has returned. A call has then taken effect. */
+  hasReturned = false;
+  private isLost = false;
   private readonly controller = new AbortController();
   /** Aborts when its time has passed, or it is lost. */
   readonly expiry: AbortSignal = this.controller.signal;
@@ -35,12 +39,16 @@ export class Job implements StepHooks {
     this.extend(this.millis);
   }
 
-  next(): Next | undefined {
-    return this.attempt.lease_millis ? this.slot.next() : undefined;
+  get level(): number {
+    return levelOf(this.attempt);
   }
 
-  beforeAbort(): Promise<void> {
-    return this.heartbeats.flush();
+  next(): Next | undefined {
+    return this.level >= LEVEL.leases ? this.slot.next() : undefined;
+  }
+
+  async beforeAbort(): Promise<void> {
+    if (!this.isLost) await this.heartbeats.flush();
   }
 
   release(error: unknown): Release {
@@ -55,6 +63,7 @@ export class Job implements StepHooks {
 
   /** The cluster has taken the attempt back. */
   lose(): void {
+    this.isLost = true;
     if (this.state.phase === "open") this.expire("the cluster has taken the attempt back");
   }
 

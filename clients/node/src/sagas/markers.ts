@@ -1,30 +1,17 @@
-// The table `triumvir_step`. Drivers take no parameters from the package, so texts travel as hexadecimal digits.
+// The table `triumvir_step`, whose SQL the cluster hands out.
+// Drivers take no parameters from the package, so texts travel as hexadecimal digits.
 
 import { randomUUID } from "node:crypto";
 import { serverCode, shown } from "../base/errors";
+import { abortable } from "../base/waiting";
 import type { Branch } from "../branches/branch";
-import { DURABLE } from "../branches/postgres";
 import type { Source } from "../branches/source";
-import type { Attempt } from "../cluster/protocol";
-import { checkLevel, DAY, word } from "../cluster/saga-data";
+import type { Attempt, MarkerSql } from "../cluster/protocol";
+import { levelOf } from "../cluster/released";
+import { checkLevel } from "../cluster/saga-data";
 import { Undecided } from "./release";
 import { isPostgres, type Side } from "./side";
 
-// The loser of a race must fail. CREATE INDEX IF NOT EXISTS would wait for a paused step, and block all others.
-const POSTGRES_TABLE = [
-  'CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, ' +
-    "at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, value text NOT NULL)",
-  "CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)",
-];
-const MYSQL_TABLE =
-  "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, " +
-  "at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL, " +
-  "value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin";
-const POSTGRES_SCHEMA =
-  "SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('triumvir_step')";
-const MYSQL_SCHEMA =
-  "SELECT HEX(table_schema) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'";
-const BATCH = 500;
 // With a binary log of statements, InnoDB refuses writes at READ COMMITTED.
 const NEEDS_ROW_LOG = /^1665$/;
 const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
@@ -48,6 +35,7 @@ export class Markers {
   table?: string;
   /** The marker whose COMMIT has succeeded in this attempt. It need not be durable. */
   committed?: Marker;
+  private templates: Record<string, MarkerSql> = {};
 
   constructor(
     readonly side: Side,
@@ -62,13 +50,10 @@ export class Markers {
     throw new Undecided(`the cluster has not handed out ${this.attempt.step} as a local step`);
   }
 
-  private get kind(): string {
-    return word("a saga's kind", this.attempt.saga.split("/")[0]);
-  }
-
   /** Creates it if it is missing. */
   async findTable(): Promise<void> {
-    const { source } = this.side;
+    const { source, cluster } = this.side;
+    this.templates = await abortable(cluster.markerSql(levelOf(this.attempt)), this.expiry);
     this.table = tables.get(source) ?? (await this.lookForTable()) ?? (await this.createTable());
     tables.set(source, this.table);
   }
@@ -78,18 +63,10 @@ export class Markers {
    * library with hooks keeps it until the outcome is known, and its pool may have no other.
    */
   async commit(branch: Branch, { isRefusal, value }: Marker): Promise<void> {
-    const { key, saga, step } = this.attempt;
-    const at = this.local.at_millis;
-    const [isYoung, text] = isPostgres(branch)
-      ? [
-          `extract(epoch FROM clock_timestamp()) * 1000 < ${at + DAY} AND ${DURABLE}`,
-          (one: string) => `convert_from(decode('${hex(one)}', 'hex'), 'UTF8')`,
-        ]
-      : [`UNIX_TIMESTAMP() * 1000 < ${at + DAY}`, (one: string) => `_utf8mb4 x'${hex(one)}'`];
-    // Without an id, the insert of an old attempt fails before the COMMIT.
-    const id = `CASE WHEN ${isYoung} THEN '${key}' END`;
-    const values = [id, `'${this.kind}'`, at, text(saga), text(step), isRefusal, text(value)].join(", ");
-    const isClean = await branch.commitAndKeep(this.insert(values)).catch((cause) => {
+    const { saga, step } = this.attempt;
+    const values = { at_millis: this.local.at_millis, saga: hex(saga), step, refused: +isRefusal, value: hex(value) };
+    // The insert of an old attempt has no id, and so fails before the COMMIT.
+    const isClean = await branch.commitAndKeep(...this.sql(branch, "insert", values)).catch((cause) => {
       if (!has(cause, NO_ID)) throw cause;
       throw new Undecided(`${this.side.name}: by the database's clock, the attempt is more than a day old`, { cause });
     });
@@ -121,42 +98,41 @@ export class Markers {
       throw error;
     });
     if (found === undefined) return undefined;
-    if (!/^[rd][\da-f]*$/i.test(found)) throw new TypeError(`the driver has returned ${shown(found)} in place of text`);
-    const marker = { isRefusal: found[0] === "r", value: unhex(found.slice(1)) };
+    const [, refused, digits] = /^-?\d+,([01]),([\da-f]*)$/i.exec(found) ?? [];
+    if (!refused) throw new TypeError(`the driver has returned ${shown(found)} in place of text`);
+    const marker = { isRefusal: refused === "1", value: unhex(digits) };
     if (!marker.isRefusal) this.check(marker.value);
     return marker;
   }
 
   /** Deletes one batch, and returns whether more may be left. At READ COMMITTED, InnoDB locks no gaps. */
   async deleteExpired(signal: AbortSignal): Promise<boolean> {
-    const { table } = this;
-    const expired = `${table} WHERE kind = '${this.kind}' AND at_millis < ${this.local.expired_before_millis}`;
-    const batch = `${expired} ORDER BY at_millis LIMIT ${BATCH}`;
-    const gone = `DELETE FROM ${table} WHERE id = ANY (ARRAY(SELECT id FROM ${batch})) RETURNING 1`;
-    const statements = (isPostgres: boolean) =>
-      isPostgres
-        ? [`WITH gone AS (${gone}) SELECT count(*)::text FROM gone`]
-        : [`DELETE FROM ${batch}`, "SELECT ROW_COUNT()"];
-    const count = await this.side.ask(signal, statements).catch((error) => {
+    const values = { before_millis: this.local.expired_before_millis };
+    if (!(await this.side.ask(signal, (branch) => this.sql(branch, "has_expired", values)))) return false;
+    const statements = (branch: Branch) => this.sql(branch, "delete_expired", values);
+    await this.side.ask(signal, statements).catch((error) => {
       if (!has(error, NEEDS_ROW_LOG)) throw error;
       return this.side.ask(signal, statements, "repeatable read");
     });
-    return Number(count) >= BATCH;
+    return true;
   }
 
-  private insert(values: string): string {
-    return `INSERT INTO ${this.table} (id, kind, at_millis, saga, step, refused, value) VALUES (${values})`;
+  /** Fills in the placeholders in one pass, because the table's name may look like one. */
+  private sql(branch: Branch, name: keyof MarkerSql, more?: object): string[] {
+    const values: Record<string, unknown> = { id: this.attempt.key, kind: this.attempt.saga.split("/")[0], ...more };
+    const filled = (_: string, field: string) => {
+      if (field === "table") return String(this.table);
+      if (field in values && /^[\w.-]*$/.test(String(values[field]))) return `'${values[field]}'`;
+      throw new Undecided(`the SQL of markers cannot have ${shown(values[field])} as {${field}}`);
+    };
+    return [this.templates[branch.database.kind][name]].flat().map((text) => text.replace(/\{(\w+)\}/g, filled));
   }
 
   /** Reads the marker. If it exists, a write ends the transaction: a standby server that has this has the marker, too. */
   private async confirmed(branch: Branch): Promise<string | undefined> {
-    const value = isPostgres(branch) ? "encode(convert_to(value, 'UTF8'), 'hex')" : "HEX(value)";
-    const both = `concat(CASE WHEN refused THEN 'r' ELSE 'd' END, ${value})`;
-    const found = await branch.ask(`SELECT ${both} FROM ${this.table} WHERE id = '${this.attempt.key}'`);
+    const found = await branch.ask(...this.sql(branch, "read"));
     if (found === undefined) return undefined;
-    const id = `'${randomUUID()}'`;
-    const insert = this.insert(`${id}, '${this.kind}', 0, '-', '-', false, 'null'`);
-    if (await branch.confirm(insert, `DELETE FROM ${this.table} WHERE id = ${id}`)) return found;
+    if (await branch.confirm(...this.sql(branch, "confirm", { random_id: randomUUID() }))) return found;
     throw new Undecided(`${this.side.name}: the standby server may lack the marker: the wait for it ended early`);
   }
 
@@ -169,19 +145,16 @@ export class Markers {
   }
 
   private async lookForTable(): Promise<string | undefined> {
-    let isQuoted = false;
-    const schema = await this.side.ask(this.expiry, (isPostgres) => {
-      isQuoted = isPostgres;
-      return [isPostgres ? POSTGRES_SCHEMA : MYSQL_SCHEMA];
-    });
-    return schema && `${isQuoted ? schema : `\`${unhex(schema).replaceAll("`", "``")}\``}.triumvir_step`;
+    const name = await this.side.ask(this.expiry, (branch) => this.sql(branch, "find"));
+    return name && unhex(name);
   }
 
   /** This can fail if two workers do it at once. So only the table's absence afterwards counts. */
   private async createTable(): Promise<string> {
-    let statements = POSTGRES_TABLE;
+    let statements: string[] = [];
     const create = async (branch: Branch) => {
-      if (!isPostgres(branch)) return void (await branch.ask(...(statements = [MYSQL_TABLE])));
+      statements = this.sql(branch, "create");
+      if (!isPostgres(branch)) return void (await branch.ask(...statements));
       await branch.begin();
       await branch.commit(...statements);
     };

@@ -1,7 +1,8 @@
 // What the end of an attempt means for its saga.
 
 import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../base/errors";
-import type { Attempt, Release } from "../cluster/protocol";
+import { type Attempt, LEVEL, type Release } from "../cluster/protocol";
+import { tookEffect } from "../cluster/released";
 import { CONTROL, DATA_MAX, IS_FATAL, needsLevel, written } from "../cluster/saga-data";
 import type { Job } from "./job";
 import { Later } from "./later";
@@ -12,8 +13,6 @@ const TRACEBACK_END = 4096;
 const UNIQUE_VIOLATION = /^(23505|1062|1586)$/;
 // The row of an attempt that is being aborted can be in the way of the next one.
 const UNIQUE_FAILURES = 2;
-// The cluster recognizes these words at the end of a reason.
-const TOOK_EFFECT = ". The step itself has taken effect";
 
 /** The function has returned or chosen what the cluster would refuse. */
 export class Incurable extends TriumvirError {}
@@ -22,29 +21,32 @@ export class Incurable extends TriumvirError {}
 export class Undecided extends TriumvirError {}
 
 export function release(job: Job, error: unknown): Release {
-  const { leak } = job.state;
+  const step = verdict(job, error);
+  return step?.later || step?.refused || job.level < LEVEL.leases ? { step } : { step, traceback: traceback(error) };
+}
+
+function verdict(job: Job, error: unknown): Release["step"] {
+  const { state, level, malformed, isCall } = job;
   const { isRecalled, isHandedBack, progress } = job.heartbeats;
-  const trace = job.attempt.lease_millis ? traceback(error) : undefined;
-  if (leak || (error instanceof Refused && error.word === "not-prepared")) {
-    const stuck = reason(`work may be committed outside the transaction: ${leak ?? shown(error)}`);
-    return { step: { stuck }, traceback: trace };
+  if (state.leak || (error instanceof Refused && error.word === "not-prepared")) {
+    return { stuck: reason(`work may be committed outside the transaction: ${state.leak ?? shown(error)}`) };
   }
   // Even after a refusal, the call may have done a part of its work, which its compensation must undo.
-  if (isRecalled) return { step: { later: { after_millis: 0 } } };
+  if (isRecalled) return { later: { after_millis: 0 } };
   if (error instanceof Later) {
-    if (!job.attempt.visit) return { step: { error: needsLevel("`Later`") }, traceback: trace };
-    return { step: { later: { after_millis: error.after, progress: error.progress } } };
+    if (level < LEVEL.paths) return { error: needsLevel("`Later`") };
+    return { later: { after_millis: error.after, progress: error.progress } };
   }
-  if (isHandedBack) {
-    return { step: { later: { after_millis: 0, progress: progress && JSON.parse(progress) } } };
+  if (isHandedBack) return { later: { after_millis: 0, progress: progress && JSON.parse(progress) } };
+  if (isDeliberate(error)) return { refused: reason(error.message) };
+  const why = reason(shown(error));
+  if (level < LEVEL.leases) return { error: why };
+  // These reasons are short, because the cluster would cut off the end that `tookEffect` may add.
+  if (malformed !== undefined && (isCall || job.database)) {
+    return tookEffect(level, reason(`the cluster refuses the commit request as malformed: ${malformed.slice(0, 200)}`));
   }
-  if (isDeliberate(error)) return { step: { refused: reason(error.message) } };
-  if (job.malformed !== undefined && job.attempt.lease_millis && (job.isCall || job.database)) {
-    const why = `the cluster refuses the commit request as malformed: ${job.malformed.slice(0, 200)}`;
-    return { step: { fatal: reason(why) + TOOK_EFFECT }, traceback: trace };
-  }
-  const field = job.attempt.lease_millis && isFatal(error, job.attempt.failures) ? "fatal" : "error";
-  return { step: { [field]: reason(shown(error)) }, traceback: trace };
+  if (!isFatal(error, job.attempt.failures)) return { error: why };
+  return isCall && job.hasReturned ? tookEffect(level, reason(why.slice(0, 250))) : { fatal: why };
 }
 
 /** Whether the application has refused on purpose. */

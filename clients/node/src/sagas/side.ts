@@ -46,10 +46,10 @@ export class Side {
   }
 
   /** Returns the first value of a query, which sees all that is committed and nothing else. */
-  ask(signal: AbortSignal, statements: (isPostgres: boolean) => string[], isolation?: Isolation): Promise<string | undefined> {
+  ask(signal: AbortSignal, statements: (branch: Branch) => string[], isolation?: Isolation): Promise<string | undefined> {
     const work = async (branch: Branch) => {
       await branch.begin();
-      const value = await branch.ask(...statements(isPostgres(branch)));
+      const value = await branch.ask(...statements(branch));
       await branch.commit();
       return value;
     };

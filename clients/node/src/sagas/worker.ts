@@ -5,7 +5,7 @@ import { shown, Unavailable } from "../base/errors";
 import { Backoff, ignore, Seldom } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
-import type { Attempt } from "../cluster/protocol";
+import { type Attempt, LEVEL } from "../cluster/protocol";
 import { needsLevel } from "../cluster/saga-data";
 import { runAttempt } from "../transaction/attempt";
 import type { Runner } from "../transaction/runner";
@@ -149,7 +149,9 @@ export class Worker {
     let running: Promise<unknown> | undefined;
     const call = async (...args: unknown[]) => {
       running = finished(() => Reflect.apply(run, undefined, args), undefined);
-      return choice.close(resultIn(attempt, await running.finally(() => (running = undefined))));
+      const result = await running.finally(() => (running = undefined));
+      job.hasReturned = true;
+      return choice.close(resultIn(attempt, result));
     };
     const work = (transaction: Transaction): Promise<string> => {
       expiry.throwIfAborted();
@@ -168,7 +170,7 @@ export class Worker {
       if (this.slow.size >= SLOW_MAX) this.slow.clear();
       if (state.wasTooSlow) this.slow.add(attempt.key);
       if (error instanceof Later) {
-        if (!attempt.visit) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
+        if (job.level < LEVEL.paths) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
       } else if (!isDeliberate(error) && !heartbeats.isRecalled && !heartbeats.isHandedBack) {
         this.log.warn(`${what} is ${state.phase}: ${traceback(error)}`);
       }

@@ -52,8 +52,8 @@ export class LocalCluster {
         let stopped: Promise<void> | undefined;
         return new LocalCluster(addressesFrom(port + HTTP_ABOVE), () => (stopped ??= drain(databases, port).then(end)));
       } catch (error) {
-        // Another process may have taken a port meanwhile.
-        if (starts === STARTS_MAX || !/in use/.test(String(error))) throw error;
+        // Another process may have taken a port meanwhile. It may also have given it up again, so one retry is certain.
+        if (starts === STARTS_MAX || (starts > 1 && (await hasRoom(port)))) throw error;
       }
     }
   }
@@ -106,9 +106,13 @@ async function drain(databases: string[], port: number): Promise<void> {
 async function freePort(): Promise<number> {
   for (let tries = 0; tries < 100; tries++) {
     const port = randomInt(...PORTS);
-    if ((await Promise.all([port, port + HTTP_ABOVE].flatMap(portsFrom).map(isFree))).every(Boolean)) return port;
+    if (await hasRoom(port)) return port;
   }
   throw new Error(`no free ports from ${PORTS.join(" to ")}`);
+}
+
+async function hasRoom(port: number): Promise<boolean> {
+  return (await Promise.all([port, port + HTTP_ABOVE].flatMap(portsFrom).map(isFree))).every(Boolean);
 }
 
 function isFree(port: number): Promise<boolean> {

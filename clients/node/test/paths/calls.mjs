@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Later, Refused } from "triumvir";
-import { described, ending, gate, ignore, nest, newClient, OutOfStock, raise, until, working } from "../helpers.mjs";
-import { fake, HOUR, kind, refuse, replicas, results, stuck } from "./world.mjs";
+import { described, ending, gate, ignore, nest, OutOfStock, raise, until, working } from "../helpers.mjs";
+import { fake, HOUR, kind, refuse, results, stuck } from "./world.mjs";
 
 export function declareCalls() {
   test("heartbeats carry a call beyond its timeout, and the next attempt gets their progress", async (test) => {
@@ -26,9 +26,6 @@ export function declareCalls() {
   });
 
   test("the last progress survives although its heartbeat was dropped", async (test) => {
-    // On a busy machine, the last heartbeat can take longer than the two seconds that it has.
-    const timeout = AbortSignal.timeout.bind(AbortSignal);
-    test.mock.method(AbortSignal, "timeout", (millis) => timeout(Math.max(millis, 90_000)));
     const seen = [];
     const ends = { 0: new OutOfStock(), 5: new Later(0), 10: new Later(0, { progress: 20 }) };
     async function encode({ progress = 0, heartbeat }) {
@@ -37,9 +34,7 @@ export function declareCalls() {
       await heartbeat();
       if (ends[progress]) throw ends[progress];
     }
-    // A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
-    const oneReplica = newClient({ databases: {}, replicas: replicas?.slice(0, 1) });
-    const saga = kind("dropped", {}, oneReplica).call("encode", encode);
+    const saga = kind("dropped").call("encode", encode);
     working(test, saga);
     assert.equal(await ending(saga.start(1)), "done");
     assert.deepEqual(seen, [0, 5, 10, 20]);

@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { Refused } from "triumvir";
 import { described, ending, newClient, raise } from "../helpers.mjs";
 
-export let client, fake, replicas;
+export let client, fake;
 
 /** Gives the tests either a fake, or the replicas of a cluster. */
 export function enter(world) {
-  ({ fake, replicas } = world);
-  client = newClient({ databases: {}, replicas });
+  fake = world.fake;
+  client = newClient({ databases: {}, replicas: world.replicas });
 }
 
 export const HOUR = 3_600_000;
