@@ -14,6 +14,7 @@ import { LATE } from "./mistakes";
 import { opening, toOpen } from "./scopes";
 import { cancel, linger } from "./sockets";
 import type { Source } from "./source";
+import { Starving } from "./starving";
 import type { Scanned } from "./statements";
 import { noteErrorOfBlock } from "./transient";
 
@@ -57,6 +58,8 @@ export abstract class Branch {
   readonly locals?: Locals;
   /** Settles the driver's `work`. */
   private readonly held = deferred<void>();
+  private readonly starving = new Starving(this);
+  private hasAsked = false;
   private isReleased = false;
   private hasLibraryLeft = false;
   private hasEnded = false;
@@ -106,7 +109,7 @@ export abstract class Branch {
   noteRead(): void {}
 
   /** Takes a connection. If the branch is abandoned meanwhile, that goes back at once. */
-  open(): Promise<void> {
+  async open(mustGiveWay?: (waited: number) => boolean): Promise<void> {
     const opened = deferred<void>();
     const work = (session: Session) => {
       if (!this.isReleased) this.session = session;
@@ -142,7 +145,9 @@ export abstract class Branch {
         }
       },
     );
-    return opened.promise.then(() => void (this.session && (this.ended = ended)));
+    const taken = opened.promise.then(() => void (this.session && (this.ended = ended)));
+    await this.starving.limit(taken, mustGiveWay);
+    this.entry.state.opened.add(this.entry.participant);
   }
 
   /** Ends the application's work. Throws unless all of it has succeeded. */
@@ -202,7 +207,8 @@ export abstract class Branch {
     if (this.gate.lost) throw this.gate.lost;
     this.asking++;
     try {
-      const value = await outside(() => this.session.query(statements));
+      const answer = outside(async () => this.session.query(statements));
+      const value = await (this.hasAsked ? answer : this.starving.limit(answer));
       // A commit also succeeds if `close` has cancelled its wait.
       if (this.isReleased && this.session.close) throw this.error(LATE);
       return value === undefined ? undefined : String(value ?? "");
@@ -212,6 +218,7 @@ export abstract class Branch {
       throw mistake ? this.error(mistake, error) : (this.gate.lost ?? error);
     } finally {
       this.asking--;
+      this.hasAsked = true;
     }
   }
 

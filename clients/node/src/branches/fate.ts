@@ -56,6 +56,12 @@ export class Fate {
   isCancelled = false;
   /** A conflict in a database, after which the work is retried whatever error it ends with. */
   conflict?: string;
+  /** The databases at which it has got a connection. */
+  readonly opened = new Set<string>();
+  /** For how many milliseconds it waits for the first of them. Default: the client's patience. */
+  patience?: number;
+  /** Whether it has given up waiting for a connection. */
+  hasStarved = false;
   private failure?: { what: string; cause: unknown };
   protected stopped?: { reason: unknown };
   private readonly waiting: ((reason: unknown) => void)[] = [];

@@ -6,6 +6,8 @@ import { shared } from "../base/shared";
 // The classes of SQLSTATE for deadlocks and conflicts, and for too many connections or prepared transactions. 55P03 is a
 // lock timeout. In MariaDB and MySQL, most errors have only the SQLSTATE HY000, so their numbers count.
 const CONTENTION = /^(40...|53...|55P03|1020|1040|1205|1213|1402|1613|1614|3572)$/;
+// A lock timeout, or too many connections.
+const CONGESTION = /^(55P03|1205|53300|1040)$/;
 // A lost connection, or a server that starts or stops. The numbers from 45000 on are those of MariaDB's connector.
 const SERVER_GONE = /^(08...|57P0[123]|1053|1927|4031|450(0[19]|1[239]|2[68]))$/;
 // The same in the words of sockets, mysql2, postgres.js and Prisma.
@@ -57,6 +59,11 @@ export function isTransient(error: unknown): boolean {
   // pg gets 08P01 for a wrong number of parameters.
   if (refusedLocks.has(told) || (code === "08P01" && told.severity !== "FATAL")) return false;
   return CONTENTION.test(code) || (SERVER_GONE.test(code) && ofBlocks.has(told));
+}
+
+/** Whether the work has waited in vain for a lock or a connection that others hold. */
+export function isCongestion(error: unknown): boolean {
+  return CONGESTION.test(serverCode(error) ?? "");
 }
 
 function isLostConnection({ code, message }: Failure): boolean {

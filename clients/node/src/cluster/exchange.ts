@@ -28,6 +28,7 @@ const SIGNS = {
   renew: "lost",
   heartbeat: "lost",
   markers: "postgres",
+  turn: "leader",
   schedule: "schedules",
   describe: "state",
   change: "state",

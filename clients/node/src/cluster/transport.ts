@@ -21,6 +21,8 @@ export interface Request {
   body: string;
   headers?: Record<string, string>;
   signal?: AbortSignal;
+  /** For how many milliseconds the answer is awaited. */
+  timeout?: number;
 }
 
 /** A replica has sent no answer. It may have received the request, if that `wasSent`. */
@@ -102,7 +104,7 @@ export class Transport {
 
   private start(
     replica: string,
-    { method, path, body, headers, signal }: Request,
+    { method, path, body, headers, signal, timeout = ANSWER_TIMEOUT }: Request,
     access: Access,
     resolve: (reply: Reply) => void,
   ): void {
@@ -131,7 +133,7 @@ export class Transport {
       end({ reason, wasSent });
       request.destroy();
     };
-    const timers = [setTimeout(fail, ANSWER_TIMEOUT, "no answer in time").unref()];
+    const timers = [setTimeout(fail, timeout, "no answer in time").unref()];
     request.on("error", (error: NodeJS.ErrnoException) => fail(error.message || String(error.code)));
     request.on("socket", (socket) => {
       socket.unref();

@@ -2,9 +2,9 @@
 
 import { Conflict, NotPrepared } from "../base/errors";
 import { shared } from "../base/shared";
-import { deferred } from "../base/waiting";
 import { branchFor } from "../branches";
 import type { Branch, Entry } from "../branches/branch";
+import { FURTHER_WAIT } from "../branches/starving";
 import { registeredSource } from "../drivers/sources";
 import type { State } from "./state";
 
@@ -26,12 +26,8 @@ export interface Held {
   running: number;
 }
 
-// Every so many milliseconds, a transaction that waits for a pool looks whether the holders wait, too.
-const CYCLE_CHECK = 100;
-// One that is not retried gives way only after about so many.
+// A transaction that is not retried gives way only after about so many milliseconds.
 const CYCLE_WAIT = 500;
-// One that holds a connection waits for another as long as the client's patience, but at least so many.
-const WAIT_MIN = 5000;
 const INDEPENDENT =
   "`independent` work does not end, while the transaction holds a connection. If it needs the same pool, " +
   "that may have none left: give it a pool of its own";
@@ -48,14 +44,12 @@ export class Holdings {
   /** Whether another attempt follows a conflict. */
   isRetried = false;
   readonly all = new Map<string, Held>();
-  /** Whether it has given up waiting for a pool. */
-  private hasStarved = false;
 
   constructor(private readonly state: State) {}
 
   /** `reserved` for the next attempt. */
   toReserve(): readonly string[] {
-    return this.hasStarved ? [...new Set([...this.reserved, ...this.all.keys()])].sort() : this.reserved;
+    return this.state.hasStarved ? [...new Set([...this.reserved, ...this.all.keys()])].sort() : this.reserved;
   }
 
   isEntered(participant: string): boolean {
@@ -108,7 +102,7 @@ export class Holdings {
       if (performance.now() > until) state.stop(new Conflict(text));
       else if (!hasWarned) state.cluster.warn(text);
       hasWarned = true;
-    }, WAIT_MIN).unref();
+    }, FURTHER_WAIT).unref();
     return independent.finally(() => clearInterval(timer));
   }
 
@@ -145,7 +139,7 @@ export class Holdings {
       const branch = await branchFor(held.entry, source);
       state.checkOpen();
       held.branch = branch;
-      await this.waitFor(held, state.race(branch.open()));
+      await this.waitFor(held, branch);
     })());
   }
 
@@ -153,33 +147,22 @@ export class Holdings {
    * Requests that enter two databases in opposite orders can hold all connections of both pools. The one that goes against
    * the order of the names gives way. A wait that is only slow, such as one for a new connection, goes on.
    */
-  private async waitFor({ database, entry }: Held, opened: Promise<void>): Promise<void> {
+  private async waitFor({ database, entry }: Held, branch: Branch): Promise<void> {
     const isAgainstOrder = () => this.connected().some((held) => held.entry.participant > entry.participant);
-    const [wait, start] = [{ holdings: this, database, isAgainstOrder }, performance.now()];
+    const wait = { holdings: this, database, isAgainstOrder };
     const cycleWait = CYCLE_WAIT * (1 + Math.random());
-    const mustGiveWay = () => {
-      const waited = performance.now() - start;
+    const mustGiveWay = (waited: number) => {
       if (!this.connected().length) return false;
-      if (waited > Math.max(this.state.cluster.patience, WAIT_MIN)) return true;
       const holders = [...waiting].filter((other) => other !== wait && other.holdings.holds(database));
       if (isAgainstOrder() && this.isRetried) return holders.length > 0;
       if (waited < cycleWait) return false;
       // Two clients can have different names for one pool.
       return holders.some((other) => isAgainstOrder() || (!other.isAgainstOrder() && this.holds(other.database)));
     };
-    const starved = deferred<void>();
-    const timer = setInterval(() => {
-      if (!mustGiveWay()) return;
-      this.hasStarved = true;
-      starved.reject(
-        new Conflict(`${entry.participant}: its pool has no free connection, while this transaction holds another`),
-      );
-    }, CYCLE_CHECK).unref();
     waiting.add(wait);
     try {
-      await Promise.race([opened, starved.promise]);
+      await this.state.race(branch.open(mustGiveWay));
     } finally {
-      clearInterval(timer);
       waiting.delete(wait);
     }
   }

@@ -4,8 +4,9 @@ import { shared } from "../base/shared";
 import { abortable, Backoff, ignore } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import { scopes } from "../branches/scopes";
-import { awaited, isFinal, isTransient } from "../branches/transient";
+import { awaited, isCongestion, isFinal, isTransient } from "../branches/transient";
 import type { Cluster } from "../cluster/cluster";
+import { takeTurn } from "../cluster/turns";
 import { runAttempt } from "./attempt";
 import type { Registry } from "./holdings";
 import { type PassedBlock, State } from "./state";
@@ -101,8 +102,10 @@ export class Runner {
     let isPrompt = first === undefined;
     let reserved: readonly string[] = [...(options.databases ?? [])].sort();
     const saves: State["saves"] = new Map();
+    let contested: string[] = [];
     for (;;) {
       let state: State | undefined;
+      const endTurn = contested.length > 1 ? await takeTurn(cluster, contested, until - performance.now(), signal) : ignore;
       try {
         state = new State(cluster, cluster.localId() ?? (await cluster.fetchId(signal)), this.passedBlock, first);
         first = state.firstAttempt;
@@ -110,9 +113,14 @@ export class Runner {
         state.saves = saves;
         state.holdings.reserved = reserved;
         state.holdings.isRetried = performance.now() < until;
+        if (patience >= 0) state.patience = until - performance.now();
         for (const name of options.databases ?? []) state.required.add(name);
-        return await runAttempt(state, this.registry, work, signal);
+        return await runAttempt(state, this.registry, work, signal).finally(endTurn);
       } catch (error) {
+        if (!state) endTurn();
+        else if (!cluster.standIn && (state.hasStarved || isCongestion(error))) {
+          contested = [...new Set([...contested, ...Object.keys(this.registry), ...state.entered])];
+        }
         if (state?.wasTooSlow) isPrompt = false;
         reserved = state?.holdings.toReserve() ?? reserved;
         if ((state && state.phase !== "aborted") || state?.leak || isFinal(error) || signal?.aborted) throw error;

@@ -1,0 +1,98 @@
+// Callers that enter two databases in both orders make progress.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { test } from "node:test";
+import pg from "pg";
+import { Conflict, guarded } from "triumvir";
+import * as shop from "./shop.mjs";
+
+const { assertRows, client, DATABASES, gate, ignore, insert, isMysql, newPool, nextNumber, query, raise, until } = shop;
+const inOrder = (i) => (i % 2 ? DATABASES.toReversed() : DATABASES);
+
+function pools(test, open) {
+  const all = DATABASES.map((name) => [name, guarded(open(name))]);
+  test.after(() => Promise.all(all.map(([, pool]) => pool.end())));
+  return Object.fromEntries(all);
+}
+
+/** Returns a function that resolves when it has been called so many times. */
+function meeting(count) {
+  const met = gate();
+  return () => (--count || met.open(), met);
+}
+
+/** Returns pools behind a PgBouncer that has three connections for each database. */
+async function behindPooler(test) {
+  const [host, { PGHOST, PGPORT, PGUSER }] = [await mkdtemp(`${tmpdir()}/pooler`), process.env];
+  const settings = [
+    `[databases]\n* = host=${PGHOST} port=${PGPORT} user=${PGUSER}`,
+    `[pgbouncer]\nunix_socket_dir = ${host}\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 3\n`,
+  ];
+  await chmod(host, 0o777);
+  await writeFile(`${host}/ini`, settings.join("\n"));
+  const user = process.getuid() ? [] : ["--user", "nobody"];
+  const pooler = spawn("/usr/sbin/pgbouncer", [...user, `${host}/ini`], { stdio: "ignore" });
+  const exit = once(pooler, "exit");
+  test.after(() => (pooler.kill("SIGKILL"), exit.then(() => rm(host, { recursive: true }))));
+  const databases = pools(test, (database) => new pg.Pool({ host, port: 6432, database }));
+  await until(() => databases.orders.query("select").catch(ignore));
+  return databases;
+}
+
+for (const form of isMysql ? [] : ["registered", "passed"]) {
+  test(`eight callers get through a small PgBouncer, with ${form} pools`, { timeout: 110_000 }, async (test) => {
+    const [databases, allTaken] = [await behindPooler(test), meeting(6)];
+    const own = client(form === "passed" ? {} : { databases });
+    const at = (t, name, work) => (form === "passed" ? t.at(name, databases[name], work) : t.at(name, work));
+    async function order(_, i) {
+      const [n, [first, second]] = [nextNumber(), inOrder(i)];
+      const write = (db) => db.query(insert(n));
+      await own.transact((t) => at(t, first, (db) => write(db).then(allTaken).then(() => at(t, second, write))));
+      return n;
+    }
+    for (const n of await Promise.all(Array.from({ length: 8 }, order))) await assertRows(n, [n]);
+  });
+}
+
+test("the wait for the first database ends with the patience", { timeout: 90_000 }, async (test) => {
+  const databases = pools(test, (name) => newPool(name, undefined, 1));
+  const taken = await (isMysql ? databases.orders.getConnection() : databases.orders.connect());
+  const enter = (patience) => client({ databases, patience }).transact((t) => t.at("orders", ignore));
+  await assert.rejects(enter(3000), Conflict).finally(() => taken.release());
+  await enter(60_000);
+});
+
+test("24 transfers between two rows in both directions all succeed", async (test) => {
+  for (const name of DATABASES) {
+    await query(name, "drop table if exists account");
+    await query(name, "create table account as select 0 as balance");
+  }
+  const [own, bothLocked] = [client({ databases: pools(test, (name) => newPool(name, undefined, 24)) }), meeting(2)];
+  const add = (t, name, amount) => t.at(name, (db) => db.query(`update account set balance = balance + ${amount}`));
+  const transfer = (_, i) => {
+    const [from, to] = inOrder(i);
+    return own.transact((t) => add(t, from, -i).then(bothLocked).then(() => add(t, to, i)));
+  };
+  const ends = await Promise.allSettled(Array.from({ length: 24 }, transfer));
+  assert.deepEqual(ends.flatMap(({ reason }) => reason?.message ?? []), []);
+  const balance = async (name) => (await query(name, "select balance from account for update"))[0].balance;
+  assert.deepEqual(await Promise.all(DATABASES.map(balance)), [12, -12]);
+});
+
+test("each retry after a lock timeout asks for a turn, ends it, and goes on without one", async (test) => {
+  const turns = { PUT: [], DELETE: [] };
+  const released = (id, forward, { method, url }) => {
+    if (!url.startsWith("/v1/turns/")) return forward();
+    turns[method].push(id);
+    return [404, { retry: "no", code: "TV0012", detail: `${url} does not exist` }];
+  };
+  const own = await shop.behindGateway(test, released, { databases: shop.auditors });
+  const errors = [new Conflict("other"), { code: "55P03", severity: "ERROR" }, new Conflict("other")];
+  await own.transact(() => errors.length && raise(errors.shift()));
+  await until(() => turns.DELETE.length === 2);
+  assert.deepEqual(turns.DELETE.sort(), [...new Set(turns.PUT)].sort());
+});
