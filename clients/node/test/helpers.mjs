@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Triumvir } from "triumvir";
-import { Fake } from "triumvir/testing";
+import { Fake, TestServer } from "triumvir/testing";
 
 export const warnings = [];
 const logger = { warn: (message) => warnings.push(message) };
@@ -91,6 +91,12 @@ export function fakeFor(test) {
   const fake = Fake.start();
   test.after(() => fake.stop());
   return fake;
+}
+
+export async function serverFor(test, participants) {
+  const server = await TestServer.start(participants);
+  test.after(() => server.stop());
+  return server;
 }
 
 export function setEnvironment(test, variables) {

@@ -12,13 +12,14 @@ export async function branchFor(entry: Entry, source: Source): Promise<Branch> {
   const { state, participant } = entry;
   const { cluster } = state;
   const { driver } = source;
-  const database: Database = cluster.standIn || state.step?.database
+  const database: Database = cluster.standIn || source.enclose || state.step?.database
     ? { kind: (source.kind ??= driver.kind ?? (await askKind(driver))) }
     : (cluster.known(participant) ?? (await cluster.check(participant, state.signal)));
   if (driver.kind && driver.kind !== database.kind) {
     throw new TypeError(`${participant} is of the kind ${database.kind}, but the connection is for ${driver.kind}`);
   }
-  return new (database.kind === "postgres" ? Postgres : Mysql)(entry, source, database);
+  const usual = database.kind === "postgres" ? Postgres : Mysql;
+  return new (source.enclose?.(usual) ?? usual)(entry, source, database);
 }
 
 /** The fake does not know the participants, and the database of a local step need not be one. */

@@ -38,7 +38,8 @@ export const DEADLOCK =
 export const CLOSED = "the connection was closed or reset inside the block";
 export const SHARED = "another block uses the same connection. Give each task and database its own, or use a pool";
 export const ALREADY_OPEN =
-  "the connection has an open transaction already. Commit it or roll it back before this block";
+  "the connection has an open transaction already. Commit it or roll it back before this block. " +
+  "A test that rolls back its own transaction needs `TestServer`";
 export const UNFINISHED = "the block ends before one of its queries, cursors or streams: an `await` is missing";
 export const LATE = "the connection is used after its block has ended: an `await` may be missing";
 export const OUTLIVES = "a statement from `prepare` could outlive the block: use `execute`";

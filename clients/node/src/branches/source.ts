@@ -1,6 +1,10 @@
 // Where a branch gets its connection.
 
+import type { Database } from "../cluster/cluster";
+import type { Branch, Entry } from "./branch";
 import type { Driver, Method, Native } from "./driver";
+
+export type BranchClass = new (entry: Entry, source: Source, database: Database) => Branch;
 
 export interface Source {
   driver: Driver;
@@ -8,6 +12,8 @@ export interface Source {
   origin: object;
   lender?: Lender;
   kind?: string;
+  /** If the connection is inside a test's transaction: returns a subclass whose work is only a savepoint. */
+  enclose?(usual: BranchClass): BranchClass;
 }
 
 /** Where the connections of blocks come from. */

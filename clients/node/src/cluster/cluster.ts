@@ -68,7 +68,7 @@ export class Cluster {
   private id?: string;
   clock?: Clock;
   private markers?: Promise<unknown>;
-  private readonly logger: Logger;
+  readonly logger: Logger;
 
   constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Settings) {
     if (typeof patience !== "number" || !(patience >= 0)) {

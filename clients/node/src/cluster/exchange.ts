@@ -29,6 +29,7 @@ const SIGNS = {
   heartbeat: "lost",
   markers: "postgres",
   turn: "leader",
+  clock: "now_millis",
   schedule: "schedules",
   describe: "state",
   change: "state",

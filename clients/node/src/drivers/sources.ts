@@ -21,7 +21,8 @@ const UNSUPPORTED =
   "a database is a pool of pg or mysql2, an object of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, " +
   "or a `Driver`, and no promise or transaction";
 
-const registered = new WeakMap<object, Source>();
+/** By registered database. */
+export const knownSources = new WeakMap<object, Source>();
 
 /**
  * Returns `database`, or a copy of it, that refuses queries inside a transaction. They would commit by themselves: only
@@ -39,8 +40,8 @@ export function guarded<D extends object>(database: D): D {
 
 /** For a registered database. */
 export function registeredSource(database: Native, mayBeMock: boolean): Source | undefined {
-  const source = registered.get(database) ?? newSource(database);
-  if (source) registered.set(database, source);
+  const source = knownSources.get(database) ?? newSource(database);
+  if (source) knownSources.set(database, source);
   else if (!mayBeMock || "then" in database) throw new TypeError(UNSUPPORTED);
   return source;
 }

@@ -25,7 +25,8 @@ const MOMENTS = ["begin", "prepare", "commit", "answer"] as const;
 export type Moment = (typeof MOMENTS)[number];
 
 /**
- * Takes the place of the cluster for all clients of this process, until `stop`.
+ * Takes the place of the cluster for all clients of this process, until `stop`. It plays feature level 9, and gets no
+ * newer features, so write new tests with `TestServer`.
  *
  * A block keeps its connection until the transaction ends, so it needs no prepared transactions. A block on a mock gets
  * that mock, and so does a local step, which writes no marker.
@@ -81,6 +82,7 @@ export class Fake {
    * that is due. It also waits for attempts that are out, so do not await it in a step.
    */
   advance(millis: number): Promise<void> {
+    if (arguments.length > 1) throw new TypeError("the fake's `advance` has no options: use `TestServer`");
     if (!Number.isFinite(millis) || millis < 0) throw new TypeError(`${shown(millis)} is no number of milliseconds`);
     return this.cluster.sagas.advance(Math.ceil(millis));
   }

@@ -141,6 +141,7 @@ export class FakeSagas implements World {
       const { attempt, progress } = JSON.parse(body);
       return this.attempted(attempt)?.heartbeat(progress) ?? { lost: true };
     }
+    if (call !== "describe" && call !== "change") refuse(`${path} is newer than the fake: use \`TestServer\``);
     const saga = this.find(`${kind}/${key}`);
     const id = new URLSearchParams(query).get("id") ?? undefined;
     if (deed === "signals") saga.mailbox.put({ name, value: JSON.parse(body), id }, saga);

@@ -1,12 +1,13 @@
 // How a worker runs its attempts, and stops.
 
 import { checkedId, finished } from "../base/checks";
-import { shown, Unavailable } from "../base/errors";
+import { Refused, shown, Unavailable } from "../base/errors";
 import { Backoff, ignore, Seldom } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import { type Attempt, LEVEL } from "../cluster/protocol";
 import { needsLevel } from "../cluster/saga-data";
+import { registeredSource } from "../drivers/sources";
 import { runAttempt } from "../transaction/attempt";
 import type { Runner } from "../transaction/runner";
 import { State } from "../transaction/state";
@@ -155,13 +156,15 @@ export class Worker {
     };
     const work = (transaction: Transaction): Promise<string> => {
       expiry.throwIfAborted();
+      // Only a step without a marker gets here when the cluster wants it closed.
+      if (typeof attempt.local?.close === "string") throw new Refused(attempt.local.close);
       this.abandoned.checkRoom(attempt.key);
       const step = Object.assign(transaction, contextOf(attempt, choice, heartbeats));
       return database ? transaction.at(database, (handle) => call(step, handle), { isolation }) : call(step);
     };
     try {
-      // The fake's steps need no marker.
-      if (database && !this.cluster.standIn) {
+      // The fake's steps need no marker, nor do those inside a test's transaction.
+      if (database && !this.cluster.standIn && !registeredSource(registry[database], false)?.enclose) {
         await new LocalAttempt(job, registry).run(work, this.sweeper);
       } else await runAttempt(state, registry, async (transaction) => (state.result = await work(transaction)));
     } catch (error) {

@@ -40,15 +40,11 @@ export class LocalCluster {
     options: { outboxes?: Record<string, readonly string[]> } = {},
   ): Promise<LocalCluster> {
     const all = Object.entries(participants);
-    const flags = [
-      ...all.map(([name, what]) => `--participant=${name}=${what}`),
-      ...Object.entries(options.outboxes ?? {}).map(([name, destinations]) => `--outbox=${name}=${destinations}`),
-    ];
     const databases = all.filter(([, what]) => /^(postgres|mysql|mariadb)/.test(what)).map(([name]) => name);
     for (let starts = 1; ; starts++) {
       const port = await freePort();
       try {
-        const end = await run([`--port=${port}`, ...flags]);
+        const end = await run([`--port=${port}`, ...flagsFor(participants, options)]);
         let stopped: Promise<void> | undefined;
         return new LocalCluster(addressesFrom(port + HTTP_ABOVE), () => (stopped ??= drain(databases, port).then(end)));
       } catch (error) {
@@ -59,10 +55,17 @@ export class LocalCluster {
   }
 }
 
+export function flagsFor(...[participants, options]: Parameters<typeof LocalCluster.start>): string[] {
+  return [
+    ...Object.entries(participants).map(([name, what]) => `--participant=${name}=${what}`),
+    ...Object.entries(options?.outboxes ?? {}).map(([name, destinations]) => `--outbox=${name}=${destinations}`),
+  ];
+}
+
 const hidden = { clusters: 0, value: "" };
 
 /** Unsets the variable until all that have called this have called its result, too. */
-function hideToken(): () => void {
+export function hideToken(): () => void {
   hidden.clusters++;
   hidden.value = process.env.TRIUMVIR_TOKEN_FILE || hidden.value;
   delete process.env.TRIUMVIR_TOKEN_FILE;

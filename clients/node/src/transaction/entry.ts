@@ -116,7 +116,8 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
 export async function prepareAll(state: State, all: Held[], isPrompt: boolean): Promise<void> {
   const results = await Promise.allSettled(
     all.map(async ({ entry, branch }) => {
-      state.parts.set(entry.participant, { prepared: await prepare(state, entry, branch, isPrompt) });
+      if (branch?.source.enclose) await branch.prepare(isPrompt);
+      else state.parts.set(entry.participant, { prepared: await prepare(state, entry, branch, isPrompt) });
     }),
   );
   for (const result of results) if (result.status === "rejected") throw result.reason;
