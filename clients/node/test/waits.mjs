@@ -6,6 +6,8 @@ import { once } from "node:events";
 import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { Kysely, PostgresDialect, sql } from "kysely";
 import pg from "pg";
 import { Conflict, guarded } from "triumvir";
 import * as shop from "./shop.mjs";
@@ -43,14 +45,23 @@ async function behindPooler(test) {
   return databases;
 }
 
-for (const form of isMysql ? [] : ["registered", "passed"]) {
-  test(`eight callers get through a small PgBouncer, with ${form} pools`, { timeout: 110_000 }, async (test) => {
+// The package cannot close a connection of Kysely, and Drizzle sends the first statement itself.
+const FORMS = {
+  "registered pools": {},
+  "passed pools": { isPassed: true },
+  Kysely: { above: (pool) => new Kysely({ dialect: new PostgresDialect({ pool }) }), run: (db, text) => sql.raw(text).execute(db) },
+  Drizzle: { above: (client) => drizzle({ client }), run: (db, text) => db.execute(text) },
+};
+
+for (const form of isMysql ? [] : Object.keys(FORMS)) {
+  const { isPassed, above = (pool) => pool, run = (db, text) => db.query(text) } = FORMS[form];
+  test(`eight callers get through a small PgBouncer, with ${form}`, { timeout: 110_000 }, async (test) => {
     const [databases, allTaken] = [await behindPooler(test), meeting(6)];
-    const own = client(form === "passed" ? {} : { databases });
-    const at = (t, name, work) => (form === "passed" ? t.at(name, databases[name], work) : t.at(name, work));
+    const own = client(isPassed ? {} : { databases: { orders: above(databases.orders), stock: above(databases.stock) } });
+    const at = (t, name, work) => (isPassed ? t.at(name, databases[name], work) : t.at(name, work));
     async function order(_, i) {
       const [n, [first, second]] = [nextNumber(), inOrder(i)];
-      const write = (db) => db.query(insert(n));
+      const write = (db) => run(db, insert(n));
       await own.transact((t) => at(t, first, (db) => write(db).then(allTaken).then(() => at(t, second, write))));
       return n;
     }
