@@ -1,11 +1,11 @@
-import { checkedId, checkFunction, checkName, checkOptions } from "./base/checks";
-import { outside } from "./base/context";
-import { shareClasses } from "./base/shared";
-import { type Abortable, onAbort } from "./base/waiting";
 import type { Native } from "./branches/driver";
 import { around } from "./branches/scopes";
 import { Cluster } from "./cluster/cluster";
 import type { Logger, Outcome } from "./cluster/exchange";
+import { checkedId, checkFunction, checkName, checkOptions } from "./common/checks";
+import { outside } from "./common/context";
+import { shareClasses } from "./common/shared";
+import { type Abortable, onAbort } from "./common/waiting";
 import type { Databases } from "./drivers/handles";
 import { passedBlock } from "./passed/block";
 import { Saga } from "./saga";

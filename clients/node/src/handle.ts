@@ -1,10 +1,10 @@
-import { checkOptions } from "./base/checks";
-import { Refused, Terminated } from "./base/errors";
-import { type Abortable, Backoff } from "./base/waiting";
 import type { Triumvir } from "./client";
 import type { Exchange } from "./cluster/exchange";
 import { DENIED } from "./cluster/protocol";
 import { sagaPath, word, written } from "./cluster/saga-data";
+import { checkOptions } from "./common/checks";
+import { Refused, Terminated } from "./common/errors";
+import { type Abortable, Backoff } from "./common/waiting";
 import type { SagaDescription } from "./sagas/description";
 import { drawnId, signalFields, signalIn, type SignalOptions } from "./sagas/signals";
 

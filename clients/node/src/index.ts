@@ -18,10 +18,10 @@ export {
   TriumvirError,
   Unavailable,
   Unknown,
-} from "./base/errors";
+} from "./common/errors";
 export { messageId } from "./messages";
 export { type Outbox, outbox, type OutboxSignalOptions } from "./outbox";
-export type { Once } from "./base/receiving";
+export type { Once } from "./common/receiving";
 export type { Call, CallAttempt, Choices, Heartbeat, Kind, Position, Step, StepAttempt } from "./sagas/context";
 export type {
   ChildSaga,
@@ -40,5 +40,5 @@ export type { SignalOptions, SignalOrStartOptions } from "./sagas/signals";
 export type { Stored, TypedCall, TypedDescription, TypedHandle, TypedSaga, TypedStep } from "./sagas/typed";
 export type { WorkOptions } from "./sagas/worker";
 export type { AtOptions, Isolation, Transaction } from "./transaction/transaction";
-export type { Message, Part, Statement } from "./base/values";
-export type { Abortable } from "./base/waiting";
+export type { Message, Part, Statement } from "./common/values";
+export type { Abortable } from "./common/waiting";

@@ -2,8 +2,8 @@
 
 import { isUtf8 } from "node:buffer";
 import { types } from "node:util";
-import { checkOptions } from "./base/checks";
 import type { Native } from "./branches/driver";
+import { checkOptions } from "./common/checks";
 
 interface Received {
   header(name: string): unknown;

@@ -1,11 +1,11 @@
 // Writes rows of the table `triumvir_outbox`. What no cluster would deliver is refused here, where the mistake is made.
 
-import { checkOptions } from "./base/checks";
-import { Malformed, shown } from "./base/errors";
-import { faultOf } from "./base/parts";
-import { document, type Message, writtenPart } from "./base/values";
 import { keyOf, type SagaKey, sagaName, word, written } from "./cluster/saga-data";
 import { traceContext } from "./cluster/trace";
+import { checkOptions } from "./common/checks";
+import { Malformed, shown } from "./common/errors";
+import { faultOf } from "./common/parts";
+import { document, type Message, writtenPart } from "./common/values";
 import { insertRow } from "./drivers/outbox";
 import { signalFields } from "./sagas/signals";
 import { substitute } from "./transaction/runner";

@@ -1,9 +1,9 @@
-import { checkName, checkOptions } from "./base/checks";
-import { outside } from "./base/context";
-import { Malformed } from "./base/errors";
-import type { Abortable } from "./base/waiting";
 import type { Triumvir } from "./client";
 import { type SagaKey, sagaName, word, written } from "./cluster/saga-data";
+import { checkName, checkOptions } from "./common/checks";
+import { outside } from "./common/context";
+import { Malformed } from "./common/errors";
+import type { Abortable } from "./common/waiting";
 import type { Databases, HandleOf } from "./drivers/handles";
 import { registeredSource } from "./drivers/sources";
 import { SagaHandle } from "./handle";

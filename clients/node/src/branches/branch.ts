@@ -1,10 +1,10 @@
 // The work of one transaction at one database, on one connection: from BEGIN to PREPARE or ROLLBACK.
 
-import { outside } from "../base/context";
-import { NotPrepared, serverCode, shown } from "../base/errors";
-import type { Key } from "../base/receiving";
-import { briefly, deferred, ignore } from "../base/waiting";
 import type { Database } from "../cluster/cluster";
+import { outside } from "../common/context";
+import { NotPrepared, serverCode, shown } from "../common/errors";
+import type { Key } from "../common/receiving";
+import { briefly, deferred, ignore } from "../common/waiting";
 import type { Session } from "./driver";
 import type { Fate } from "./fate";
 import { BranchGate } from "./gate";

@@ -1,7 +1,7 @@
-import { AlreadyDone, NotPrepared, shown } from "../base/errors";
-import type { Key } from "../base/receiving";
-import { ignore } from "../base/waiting";
 import type { Cluster } from "../cluster/cluster";
+import { AlreadyDone, NotPrepared, shown } from "../common/errors";
+import type { Key } from "../common/receiving";
+import { ignore } from "../common/waiting";
 import type { Branch, Entry } from "./branch";
 
 const ENDED =

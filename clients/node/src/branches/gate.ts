@@ -1,9 +1,9 @@
 // Every statement of the application passes the gate of its branch, which refuses, rewrites and follows it.
 
 import { setImmediate } from "node:timers/promises";
-import { finished } from "../base/checks";
-import { causes, serverCode, shown } from "../base/errors";
-import { briefly, deferred, ignore } from "../base/waiting";
+import { finished } from "../common/checks";
+import { causes, serverCode, shown } from "../common/errors";
+import { briefly, deferred, ignore } from "../common/waiting";
 import type { Branch } from "./branch";
 import type { Gate, StatementDetails } from "./driver";
 import type { Fate } from "./fate";

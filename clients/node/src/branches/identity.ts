@@ -1,8 +1,8 @@
 // Finds a connection that leads to another database than its participant's. Work there would stay prepared for ever.
 
-import { causes, serverCode } from "../base/errors";
 import type { Identity } from "../cluster/protocol";
 import { lacksBranchTable } from "../cluster/released";
+import { causes, serverCode } from "../common/errors";
 import type { Branch } from "./branch";
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";

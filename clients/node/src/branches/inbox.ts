@@ -8,11 +8,11 @@
 // aborted. So a write of our own must reach the standby server before the message counts as done.
 
 import { createHash, randomUUID } from "node:crypto";
-import { checkedId } from "../base/checks";
-import { AlreadyDone, Conflict, serverCode } from "../base/errors";
-import type { Key } from "../base/receiving";
-import { Backoff, ignore } from "../base/waiting";
 import { ABORT_PATIENCE } from "../cluster/cluster";
+import { checkedId } from "../common/checks";
+import { AlreadyDone, Conflict, serverCode } from "../common/errors";
+import type { Key } from "../common/receiving";
+import { Backoff, ignore } from "../common/waiting";
 import type { Branch } from "./branch";
 import type { Mysql } from "./mysql";
 import type { Postgres } from "./postgres";

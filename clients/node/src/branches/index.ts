@@ -1,7 +1,7 @@
 // Makes the branch that fits a participant's server.
 
-import { outside } from "../base/context";
 import type { Database } from "../cluster/cluster";
+import { outside } from "../common/context";
 import type { Branch, Entry } from "./branch";
 import type { Driver, Gate, Session } from "./driver";
 import { Mysql } from "./mysql";

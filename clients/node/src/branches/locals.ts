@@ -1,6 +1,6 @@
 // SET LOCAL ends with a transaction, but not with a savepoint. So a COMMIT inside a block restores the former values.
 
-import { serverCode } from "../base/errors";
+import { serverCode } from "../common/errors";
 import type { Postgres } from "./postgres";
 import type { Scanned } from "./statements";
 

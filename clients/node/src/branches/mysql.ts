@@ -1,9 +1,9 @@
 // A branch in MariaDB or MySQL. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
 
-import { causes, serverCode } from "../base/errors";
-import type { Key } from "../base/receiving";
-import { ignore } from "../base/waiting";
 import type { Identity } from "../cluster/protocol";
+import { causes, serverCode } from "../common/errors";
+import type { Key } from "../common/receiving";
+import { ignore } from "../common/waiting";
 import { Branch } from "./branch";
 import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
 import { MysqlInbox } from "./inbox";

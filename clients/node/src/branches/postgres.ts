@@ -4,9 +4,9 @@
 // application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
 // for the block's own transaction.
 
-import { TriumvirError } from "../base/errors";
-import type { Key } from "../base/receiving";
-import { briefly, ignore } from "../base/waiting";
+import { TriumvirError } from "../common/errors";
+import type { Key } from "../common/receiving";
+import { briefly, ignore } from "../common/waiting";
 import { Branch } from "./branch";
 import { EVICT, type Native } from "./driver";
 import { compareIdentity, dueIdentity, failIdentity } from "./identity";

@@ -1,7 +1,7 @@
 // Carries the transaction and its block to the code that they call.
 
-import { storage } from "../base/context";
-import { shared } from "../base/shared";
+import { storage } from "../common/context";
+import { shared } from "../common/shared";
 import type { Branch } from "./branch";
 import type { Fate } from "./fate";
 import { EARLIER, STRAY } from "./mistakes";

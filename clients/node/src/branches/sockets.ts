@@ -2,7 +2,7 @@
 // To close such a connection, and to let the pool open another, would use up the server's connections.
 
 import { connect } from "node:net";
-import { ignore } from "../base/waiting";
+import { ignore } from "../common/waiting";
 import type { Native } from "./driver";
 
 const CANCEL_REQUEST = 80877102;

@@ -1,6 +1,6 @@
 // Ends the wait for a connection. A pooler such as PgBouncer accepts one at once, and lets its first statement wait.
 
-import { Conflict } from "../base/errors";
+import { Conflict } from "../common/errors";
 import type { Branch } from "./branch";
 
 // Every so many milliseconds, a transaction that waits looks whether it must give up.

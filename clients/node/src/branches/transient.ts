@@ -1,7 +1,7 @@
 // Decides whether work that has failed is done again.
 
-import { AlreadyDone, causes, codeOf, Conflict, type Failure, serverCode, Unavailable, Unknown } from "../base/errors";
-import { shared } from "../base/shared";
+import { AlreadyDone, causes, codeOf, Conflict, type Failure, serverCode, Unavailable, Unknown } from "../common/errors";
+import { shared } from "../common/shared";
 
 // The classes of SQLSTATE for deadlocks and conflicts, and for too many connections or prepared transactions. 55P03 is a
 // lock timeout. In MariaDB and MySQL, most errors have only the SQLSTATE HY000, so their numbers count.

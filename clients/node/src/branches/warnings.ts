@@ -1,6 +1,6 @@
 // Sees the warnings of PostgreSQL. Only a warning tells that a commit's wait for the standby server was cancelled.
 
-import { shared } from "../base/shared";
+import { shared } from "../common/shared";
 import type { Native } from "./driver";
 
 /** By the options of a pool of postgres.js. */

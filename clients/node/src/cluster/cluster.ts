@@ -1,8 +1,8 @@
 // What a client asks the cluster, and what the answers mean.
 
-import { checkedId, checkFunction } from "../base/checks";
-import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../base/errors";
-import { document } from "../base/values";
+import { checkedId, checkFunction } from "../common/checks";
+import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../common/errors";
+import { document } from "../common/values";
 import { Clock } from "./clock";
 import type { CredentialPaths } from "./credentials";
 import { type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";

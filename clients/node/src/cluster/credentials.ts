@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { createSecureContext, type SecureContext } from "node:tls";
-import { shown } from "../base/errors";
+import { shown } from "../common/errors";
 
 // After so many milliseconds, the next request reads the files again.
 const READ_EVERY = 1000;

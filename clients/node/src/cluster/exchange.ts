@@ -1,9 +1,9 @@
 // Sends a request to one replica after another until the answer is final, and also to the next one while a replica is
 // silent. That is safe: requests are idempotent, unless they have `isAlone`.
 
-import { type Answer, Refused, Unavailable, Unknown } from "../base/errors";
-import { parsed } from "../base/values";
-import { Backoff } from "../base/waiting";
+import { type Answer, Refused, Unavailable, Unknown } from "../common/errors";
+import { parsed } from "../common/values";
+import { Backoff } from "../common/waiting";
 import type { Cluster } from "./cluster";
 import { DOWN } from "./protocol";
 import { withFields } from "./released";

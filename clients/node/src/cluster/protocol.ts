@@ -1,7 +1,7 @@
 // What the package and the cluster tell each other.
 
-import type { Answer } from "../base/errors";
-import type { Written } from "../base/values";
+import type { Answer } from "../common/errors";
+import type { Written } from "../common/values";
 
 /** The code for a participant that is down. */
 export const DOWN = "TV0057";

@@ -1,7 +1,7 @@
 // Translates between today's fields and the sentences of the releases up to ebf3a2f2. No other module reads or writes
 // those sentences, and they must never change.
 
-import type { Answer } from "../base/errors";
+import type { Answer } from "../common/errors";
 import markers from "./markers.json";
 import { type Attempt, LEVEL, MALFORMED, type MarkerSql, type Release } from "./protocol";
 

@@ -1,4 +1,4 @@
-import { shown } from "../base/errors";
+import { shown } from "../common/errors";
 
 // The HTTP addresses of `triumvir dev`.
 const DEFAULT = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503";

@@ -1,6 +1,6 @@
 // The open requests of one exchange, which has at most one at each replica.
 
-import { ignore, onAbort } from "../base/waiting";
+import { ignore, onAbort } from "../common/waiting";
 import type { Cluster } from "./cluster";
 import type { Reply, Request } from "./transport";
 

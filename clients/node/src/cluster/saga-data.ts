@@ -1,7 +1,7 @@
 // The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made.
 
-import { Malformed, shown, TriumvirError } from "../base/errors";
-import { json } from "../base/values";
+import { Malformed, shown, TriumvirError } from "../common/errors";
+import { json } from "../common/values";
 import { type Attempt, LEVEL } from "./protocol";
 import { levelOf } from "./released";
 

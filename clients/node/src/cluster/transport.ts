@@ -4,8 +4,8 @@ import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
-import { outside } from "../base/context";
-import { ignore, onAbort } from "../base/waiting";
+import { outside } from "../common/context";
+import { ignore, onAbort } from "../common/waiting";
 import { type Access, type CredentialPaths, Credentials } from "./credentials";
 import type { Replicas } from "./replicas";
 

@@ -1,7 +1,7 @@
 // Retries that would collide again take turns. A turn is only advice, so the work goes on whatever the cluster answers.
 
 import { randomUUID } from "node:crypto";
-import { ignore } from "../base/waiting";
+import { ignore } from "../common/waiting";
 import { ABORT_PATIENCE, type Cluster } from "./cluster";
 
 // A replica holds the request for about so many milliseconds at most.

@@ -1,8 +1,8 @@
 // Drizzle, on pg, mysql2 or postgres.js. The handle wraps its transaction, so that each builder runs through the gate.
 
-import { bound } from "../base/context";
 import { type Library, type Native, oneByOne } from "../branches/driver";
 import { noteOpened } from "../branches/scopes";
+import { bound } from "../common/context";
 import { observed, type Sender } from "./builders";
 import { single, survive } from "./lenders";
 import { Level } from "./levels";

@@ -1,14 +1,14 @@
 // Takes connections from pools, and wraps their public methods, so that no query inside a transaction commits by itself.
 
 import { promisify } from "node:util";
-import { bound, outside } from "../base/context";
-import { NotPrepared } from "../base/errors";
-import { shared } from "../base/shared";
-import { ignore } from "../base/waiting";
 import type { Method, Native } from "../branches/driver";
 import { SHARED, STRAY } from "../branches/mistakes";
 import { around } from "../branches/scopes";
 import type { Lender } from "../branches/source";
+import { bound, outside } from "../common/context";
+import { NotPrepared } from "../common/errors";
+import { shared } from "../common/shared";
+import { ignore } from "../common/waiting";
 import { IS_HANDLE, owners, type Wire } from "./native";
 import { pg } from "./pg";
 import { noteTaken } from "./taken";

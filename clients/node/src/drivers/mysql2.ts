@@ -1,9 +1,9 @@
 // The connections of mysql2.
 
 import { EventEmitter } from "node:events";
-import { ignore } from "../base/waiting";
 import { firstValue, type Method, type Native } from "../branches/driver";
 import { CLOSED, FAILED, OUTLIVES } from "../branches/mistakes";
+import { ignore } from "../common/waiting";
 import type { Loan, Wire } from "./native";
 
 // Past the application's options for rows.

@@ -1,12 +1,12 @@
 // A session on one connection of pg or mysql2, whose statements the gate sees below any library.
 
-import { NotPrepared } from "../base/errors";
-import { shared } from "../base/shared";
 import type { Driver, Method, Native, Session } from "../branches/driver";
 import type { Fate } from "../branches/fate";
 import type { BranchGate } from "../branches/gate";
 import { SHARED } from "../branches/mistakes";
 import type { Lender } from "../branches/source";
+import { NotPrepared } from "../common/errors";
+import { shared } from "../common/shared";
 
 /** How to talk to the connections of pg, or of mysql2. */
 export interface Wire {

@@ -1,9 +1,9 @@
 // The connections of pg.
 
-import { bound } from "../base/context";
-import { ignore } from "../base/waiting";
 import { firstValue, isSelect, type Method, type Native } from "../branches/driver";
 import { CLOSED } from "../branches/mistakes";
+import { bound } from "../common/context";
+import { ignore } from "../common/waiting";
 import type { Loan, Wire } from "./native";
 
 // Past the application's parsers.

@@ -1,8 +1,8 @@
 // postgres.js. Its queries are lazy, and may be fragments of others. So each passes the gate when it is awaited.
 
-import { ignore } from "../base/waiting";
 import { type Library, type Method, type Native, oneByOne } from "../branches/driver";
 import { noteOpened, opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
+import { ignore } from "../common/waiting";
 import { Level } from "./levels";
 
 const IS_GUARDED = Symbol.for("triumvir.guard");

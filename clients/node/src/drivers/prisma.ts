@@ -1,10 +1,10 @@
 // Prisma 7, with a driver adapter. A client extension shows each operation to the gate.
 
-import { outside } from "../base/context";
-import { shared } from "../base/shared";
 import { EVICT, type Gate, isSelect, type Library, type Native, oneByOne } from "../branches/driver";
 import { STRAY } from "../branches/mistakes";
 import { around, noteOpened, refuseStray } from "../branches/scopes";
+import { outside } from "../common/context";
+import { shared } from "../common/shared";
 import { Level } from "./levels";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.

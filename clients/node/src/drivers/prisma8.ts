@@ -1,9 +1,9 @@
 // Prisma 8, on a guarded pool of pg. The gate sees the statements at the connection that Prisma's transaction has taken.
 
-import { Unknown } from "../base/errors";
 import type { Library, Native, Session } from "../branches/driver";
 import type { BranchGate } from "../branches/gate";
 import { opening } from "../branches/scopes";
+import { Unknown } from "../common/errors";
 import { Level } from "./levels";
 import { watched } from "./native";
 import { gatedQuery, pg } from "./pg";

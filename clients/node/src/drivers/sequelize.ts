@@ -1,10 +1,10 @@
 // Sequelize 6. Its methods `query` and `transaction` are wrapped, so that the queries of a branch pass the gate.
 
-import { shared } from "../base/shared";
 import { isSelect, type Library, type Method, type Native, oneByOne } from "../branches/driver";
 import type { Save } from "../branches/fate";
 import { TEMPORARY_FUNCTION } from "../branches/mistakes";
 import { refuseEarlierWrite, refuseStray } from "../branches/scopes";
+import { shared } from "../common/shared";
 import { Level } from "./levels";
 import { markUnstored, noteSave } from "./objects";
 

@@ -1,9 +1,9 @@
 // Finds the driver for what the application registers.
 
-import { NotPrepared } from "../base/errors";
 import type { Library, Native } from "../branches/driver";
 import { SHARED } from "../branches/mistakes";
 import type { Source } from "../branches/source";
+import { NotPrepared } from "../common/errors";
 import { drizzle } from "./drizzle";
 import { kysely } from "./kysely";
 import { single } from "./lenders";

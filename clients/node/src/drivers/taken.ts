@@ -1,10 +1,10 @@
 // Guards the connections that the application has taken from a pool for itself. A library may keep one in its own
 // context, and send the writes of a distributed transaction to it.
 
-import { bound } from "../base/context";
-import { shared } from "../base/shared";
 import type { Native } from "../branches/driver";
 import { earlierWrite, opening } from "../branches/scopes";
+import { bound } from "../common/context";
+import { shared } from "../common/shared";
 import { owners, type Wire } from "./native";
 
 /** By the connections whose methods are wrapped: whether the application was the last to take it, and not a branch. */

@@ -1,10 +1,10 @@
 // TypeORM. The branch has a query runner of its own, whose statements pass the gate.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { deferred, ignore } from "../base/waiting";
 import type { Library, Native } from "../branches/driver";
 import type { BranchGate } from "../branches/gate";
 import { opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
+import { deferred, ignore } from "../common/waiting";
 import { Level } from "./levels";
 import { mysql2 } from "./mysql2";
 import { watched, type Wire } from "./native";

@@ -1,9 +1,9 @@
 // How one saga of the fake moves, by the rules of docs/use/sagas.md and docs/use/saga-paths.md.
 
-import type { Answer } from "../base/errors";
 import { newId } from "../cluster/clock";
 import type { Attempt, Release } from "../cluster/protocol";
 import { DATA_MAX } from "../cluster/saga-data";
+import type { Answer } from "../common/errors";
 import type { ChildSaga, FailedAttempt, SagaDescription, SagaHistory } from "../sagas/description";
 import type { Declaration, Declared } from "../sagas/plan";
 import { Family, type Waited } from "./family";

@@ -1,6 +1,4 @@
 import { isDeepStrictEqual } from "node:util";
-import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../base/errors";
-import { faultOf } from "../base/parts";
 import type { Branch, Entry } from "../branches/branch";
 import type { Fate, StandIn } from "../branches/fate";
 import { around } from "../branches/scopes";
@@ -9,6 +7,8 @@ import { Cluster } from "../cluster/cluster";
 import type { Exchange, Outcome } from "../cluster/exchange";
 import type { Release, Signal } from "../cluster/protocol";
 import { stepOf } from "../cluster/saga-data";
+import { AlreadyDone, type Answer, Conflict, shown, Unknown } from "../common/errors";
+import { faultOf } from "../common/parts";
 import { substitute } from "../transaction/runner";
 import type { State } from "../transaction/state";
 import { Transaction } from "../transaction/transaction";

@@ -1,4 +1,4 @@
-import { type Answer, Refused } from "../base/errors";
+import { type Answer, Refused } from "../common/errors";
 
 export const [UNKNOWN_SAGA, CONFLICT, NOT_NOW] = [{ code: "TV0063" }, { code: "TV0064" }, { code: "TV0065" }];
 

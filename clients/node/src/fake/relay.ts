@@ -1,9 +1,9 @@
 // Delivers rows of the outbox in place of a cluster.
 
-import { shown } from "../base/errors";
-import { type Message, parsed } from "../base/values";
 import type { Branch } from "../branches/branch";
 import type { Cluster } from "../cluster/cluster";
+import { shown } from "../common/errors";
+import { type Message, parsed } from "../common/values";
 import { isPostgres, Side } from "../sagas/side";
 import { signalFields } from "../sagas/signals";
 

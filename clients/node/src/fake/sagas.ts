@@ -2,12 +2,12 @@
 
 import { randomUUID } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
-import { type Answer, Conflict, Refused } from "../base/errors";
-import { document } from "../base/values";
-import { onAbort } from "../base/waiting";
 import type { Exchange } from "../cluster/exchange";
 import type { Release, Signal } from "../cluster/protocol";
 import { keyOf, word, written } from "../cluster/saga-data";
+import { type Answer, Conflict, Refused } from "../common/errors";
+import { document } from "../common/values";
+import { onAbort } from "../common/waiting";
 import { Course, type Done, type World } from "./course";
 import { type Letter, mayHaveSuccessor } from "./mailbox";
 import { Plans } from "./plans";

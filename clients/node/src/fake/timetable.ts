@@ -1,7 +1,7 @@
 // The schedules of the fake. It stores them, and a test says when one is due.
 
-import { type Answer, shown } from "../base/errors";
 import type { Exchange } from "../cluster/exchange";
+import { type Answer, shown } from "../common/errors";
 import type { Schedule } from "../sagas/schedules";
 import { refuse } from "./refusal";
 

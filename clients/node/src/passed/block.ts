@@ -1,10 +1,10 @@
 // The course of one `at` that has a pool or a connection as its argument. It prepares its work when it ends.
 
-import { checkFunction, finished } from "../base/checks";
-import { unwrapped } from "../base/errors";
 import { branchFor } from "../branches";
 import type { Branch } from "../branches/branch";
 import { inside } from "../branches/scopes";
+import { checkFunction, finished } from "../common/checks";
+import { unwrapped } from "../common/errors";
 import { blockAt, cannotTakeBack, checkedEntry, prepare, receive } from "../transaction/blocks";
 import type { State } from "../transaction/state";
 import type { AtOptions } from "../transaction/transaction";

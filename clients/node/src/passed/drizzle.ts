@@ -1,10 +1,10 @@
 // Only a block with Drizzle as its argument gets a copy on one connection. A registered one opens its own transaction.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { shared } from "../base/shared";
-import { ignore } from "../base/waiting";
 import type { Native } from "../branches/driver";
 import type { Lender } from "../branches/source";
+import { shared } from "../common/shared";
+import { ignore } from "../common/waiting";
 import { observed, type Sender } from "../drivers/builders";
 import type { Shape } from "../drivers/shapes";
 

@@ -1,10 +1,10 @@
 // Finds the driver for what the application passes to a block.
 
-import { NotPrepared } from "../base/errors";
-import { shared } from "../base/shared";
 import { SHARED } from "../branches/mistakes";
 import { scopes } from "../branches/scopes";
 import type { Lender, Source } from "../branches/source";
+import { NotPrepared } from "../common/errors";
+import { shared } from "../common/shared";
 import { lenders, single } from "../drivers/lenders";
 import { IS_HANDLE, nativeDriver, type NativeSession } from "../drivers/native";
 import { guardedLender, shapeOf } from "../drivers/shapes";

@@ -1,7 +1,7 @@
 // The functions that still run although their attempts have ended. They hold no slot, but memory and sockets.
 
-import { ignore } from "../base/waiting";
 import type { Log } from "../cluster/cluster";
+import { ignore } from "../common/waiting";
 
 const FOR_EACH_SLOT = 8;
 const FOR_EACH_KEY = 3;

@@ -1,10 +1,10 @@
 // What the function of a step chooses: the next step, its time, and children.
 
 import { types } from "node:util";
-import { Malformed, shown } from "../base/errors";
-import { document } from "../base/values";
 import type { Attempt } from "../cluster/protocol";
 import { checkLevel, delay, kindOf, type SagaKey, sagaName, TIME_MAX, written } from "../cluster/saga-data";
+import { Malformed, shown } from "../common/errors";
+import { document } from "../common/values";
 import type { State } from "../transaction/state";
 import type { Declared } from "./plan";
 import { Incurable } from "./release";

@@ -2,13 +2,13 @@
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
-import { type Answer, Malformed, Refused, shown } from "../base/errors";
-import { deferred, Seldom } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import type { Attempt, Next } from "../cluster/protocol";
 import { predatesLeases } from "../cluster/released";
 import { CONTROL, millis } from "../cluster/saga-data";
+import { type Answer, Malformed, Refused, shown } from "../common/errors";
+import { deferred, Seldom } from "../common/waiting";
 import type { Declaration } from "./plan";
 import type { WorkOptions } from "./worker";
 

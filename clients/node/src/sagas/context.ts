@@ -1,8 +1,8 @@
 // What the function of a step knows about its attempt.
 
-import { shown } from "../base/errors";
 import type { Attempt } from "../cluster/protocol";
 import { keyOf, type SagaKey } from "../cluster/saga-data";
+import { shown } from "../common/errors";
 import type { Databases } from "../drivers/handles";
 import type { Transaction } from "../transaction/transaction";
 import type { Choice } from "./choice";

@@ -1,11 +1,11 @@
 // The heartbeats of one attempt at a call.
 
-import { outside } from "../base/context";
-import { type Answer, Refused, shown, TriumvirError } from "../base/errors";
-import { document } from "../base/values";
-import { ignore, Seldom } from "../base/waiting";
 import { DENIED, LEVEL } from "../cluster/protocol";
 import { checkLevel, incurable, written } from "../cluster/saga-data";
+import { outside } from "../common/context";
+import { type Answer, Refused, shown, TriumvirError } from "../common/errors";
+import { document } from "../common/values";
+import { ignore, Seldom } from "../common/waiting";
 import type { Job } from "./job";
 
 const PERIOD_MAX = 1000;

@@ -1,7 +1,7 @@
-import { checkOptions } from "../base/checks";
-import { TriumvirError } from "../base/errors";
-import { shareClasses } from "../base/shared";
 import { delay, incurable, written } from "../cluster/saga-data";
+import { checkOptions } from "../common/checks";
+import { TriumvirError } from "../common/errors";
+import { shareClasses } from "../common/shared";
 
 /** A step throws this to end its attempt without a failure. Its work is rolled back, and it is asked again later. */
 export class Later extends TriumvirError {

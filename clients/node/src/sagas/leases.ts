@@ -1,8 +1,8 @@
 // Renews the leases of all attempts of one worker.
 
-import { shown } from "../base/errors";
-import { Backoff, ignore, Seldom } from "../base/waiting";
 import type { Cluster } from "../cluster/cluster";
+import { shown } from "../common/errors";
+import { Backoff, ignore, Seldom } from "../common/waiting";
 import { Keeper, sharedNow } from "./keeper";
 
 const PERIOD_MAX = 500;

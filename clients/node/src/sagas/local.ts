@@ -1,9 +1,9 @@
 // One attempt at a local step, by the rules of docs/internals/local-steps.md.
 
 import { isDeepStrictEqual } from "node:util";
-import { Refused, serverCode, shown } from "../base/errors";
-import { ignore } from "../base/waiting";
 import type { Branch } from "../branches/branch";
+import { Refused, serverCode, shown } from "../common/errors";
+import { ignore } from "../common/waiting";
 import { callHooks, giveUp, runWork } from "../transaction/attempt";
 import type { Registry } from "../transaction/holdings";
 import type { Transaction } from "../transaction/transaction";

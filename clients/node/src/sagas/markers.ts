@@ -2,13 +2,13 @@
 // Drivers take no parameters from the package, so texts travel as hexadecimal digits.
 
 import { randomUUID } from "node:crypto";
-import { serverCode, shown } from "../base/errors";
-import { abortable } from "../base/waiting";
 import type { Branch } from "../branches/branch";
 import type { Source } from "../branches/source";
 import type { Attempt, MarkerSql } from "../cluster/protocol";
 import { levelOf } from "../cluster/released";
 import { checkLevel } from "../cluster/saga-data";
+import { serverCode, shown } from "../common/errors";
+import { abortable } from "../common/waiting";
 import { Undecided } from "./release";
 import { isPostgres, type Side } from "./side";
 

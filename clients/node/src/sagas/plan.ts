@@ -1,8 +1,8 @@
 // The steps that a worker declares, and their options.
 
-import { checkFunction, checkOptions } from "../base/checks";
-import { Malformed, shown } from "../base/errors";
 import { count, DAY, kindOf, millis, TIME_MAX, word, written } from "../cluster/saga-data";
+import { checkFunction, checkOptions } from "../common/checks";
+import { Malformed, shown } from "../common/errors";
 import type { Isolation } from "../transaction/transaction";
 import type { CallAttempt, Kind, StepAttempt } from "./context";
 

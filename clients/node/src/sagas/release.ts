@@ -1,9 +1,9 @@
 // What the end of an attempt means for its saga.
 
-import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../base/errors";
 import { type Attempt, LEVEL, type Release } from "../cluster/protocol";
 import { tookEffect } from "../cluster/released";
 import { CONTROL, DATA_MAX, IS_FATAL, needsLevel, written } from "../cluster/saga-data";
+import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../common/errors";
 import type { Job } from "./job";
 import { Later } from "./later";
 

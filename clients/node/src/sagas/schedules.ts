@@ -1,12 +1,12 @@
 // The requests for the schedules of one kind.
 
-import { checkOptions } from "../base/checks";
-import { Malformed, shown } from "../base/errors";
-import { document, isText } from "../base/values";
-import type { Abortable } from "../base/waiting";
 import type { Cluster } from "../cluster/cluster";
 import type { Exchange } from "../cluster/exchange";
 import { word, written } from "../cluster/saga-data";
+import { checkOptions } from "../common/checks";
+import { Malformed, shown } from "../common/errors";
+import { document, isText } from "../common/values";
+import type { Abortable } from "../common/waiting";
 
 /** The options of a schedule. */
 export interface ScheduleOptions<Input = unknown> extends Abortable {

@@ -1,12 +1,12 @@
 // Transactions of the package itself at the database of a local step.
 
-import { abortable, onAbort } from "../base/waiting";
 import { branchFor } from "../branches";
 import type { Branch } from "../branches/branch";
 import { Fate, type StepLimits } from "../branches/fate";
 import type { Source } from "../branches/source";
 import { newId } from "../cluster/clock";
 import type { Cluster } from "../cluster/cluster";
+import { abortable, onAbort } from "../common/waiting";
 import { registeredSource } from "../drivers/sources";
 import type { Registry } from "../transaction/holdings";
 import type { Isolation } from "../transaction/transaction";

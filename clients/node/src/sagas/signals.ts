@@ -1,11 +1,11 @@
 // Checks signals, and sends them at once or with a transaction.
 
 import { randomUUID } from "node:crypto";
-import { Malformed, Refused, shown, Unavailable, Unknown } from "../base/errors";
-import { isText } from "../base/values";
-import { type Abortable, ignore } from "../base/waiting";
 import type { Signal } from "../cluster/protocol";
 import { word, written } from "../cluster/saga-data";
+import { Malformed, Refused, shown, Unavailable, Unknown } from "../common/errors";
+import { isText } from "../common/values";
+import { type Abortable, ignore } from "../common/waiting";
 import type { Runner } from "../transaction/runner";
 import type { State } from "../transaction/state";
 import type { Transaction } from "../transaction/transaction";

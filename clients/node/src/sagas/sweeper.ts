@@ -1,7 +1,7 @@
 // Deletes the expired markers of one worker's kind. Only an attempt says which those are, so an attempt sets it off.
 
-import { shown } from "../base/errors";
-import { briefly } from "../base/waiting";
+import { shown } from "../common/errors";
+import { briefly } from "../common/waiting";
 import type { Markers } from "./markers";
 
 const EVERY = 5 * 60_000;

@@ -1,7 +1,7 @@
 // The types with which TypeScript checks a chained declaration. There is no code behind them.
 
-import type { Abortable } from "../base/waiting";
 import type { SagaKey } from "../cluster/saga-data";
+import type { Abortable } from "../common/waiting";
 import type { HandleOf } from "../drivers/handles";
 import type { Transaction } from "../transaction/transaction";
 import type { Call, Choices, Heartbeat, Position } from "./context";

@@ -1,12 +1,12 @@
 // How a worker runs its attempts, and stops.
 
-import { checkedId, finished } from "../base/checks";
-import { Refused, shown, Unavailable } from "../base/errors";
-import { Backoff, ignore, Seldom } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import { type Attempt, LEVEL } from "../cluster/protocol";
 import { needsLevel } from "../cluster/saga-data";
+import { checkedId, finished } from "../common/checks";
+import { Refused, shown, Unavailable } from "../common/errors";
+import { Backoff, ignore, Seldom } from "../common/waiting";
 import { registeredSource } from "../drivers/sources";
 import { runAttempt } from "../transaction/attempt";
 import type { Runner } from "../transaction/runner";

@@ -6,8 +6,8 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { ignore } from "../base/waiting";
 import { HTTP_ABOVE } from "../cluster/replicas";
+import { ignore } from "../common/waiting";
 
 // Where to look for free ports: below those of outgoing connections. A cluster takes three, and three more for HTTP.
 const PORTS = [23000, 23898] as const;

@@ -1,13 +1,13 @@
 // Work inside the open transaction of a test. Each branch is a savepoint, and nothing is prepared or committed.
 
-import { AlreadyDone, serverCode } from "../base/errors";
-import type { Key } from "../base/receiving";
 import { Branch } from "../branches/branch";
 import type { Native } from "../branches/driver";
 import type { Inbox } from "../branches/inbox";
 import { NOT_IN_XA } from "../branches/mistakes";
 import type { BranchClass, Lender } from "../branches/source";
 import { isolationIn, type Scanned } from "../branches/statements";
+import { AlreadyDone, serverCode } from "../common/errors";
+import type { Key } from "../common/receiving";
 import { lenders, single } from "../drivers/lenders";
 import { nativeDriver } from "../drivers/native";
 import { shapeOf } from "../drivers/shapes";

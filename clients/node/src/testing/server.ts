@@ -1,13 +1,13 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { checkOptions } from "../base/checks";
-import { type Answer, shown } from "../base/errors";
-import { briefly, ignore } from "../base/waiting";
 import type { Triumvir } from "../client";
 import { Cluster } from "../cluster/cluster";
 import type { Exchange } from "../cluster/exchange";
 import { DAY, kindOf } from "../cluster/saga-data";
+import { checkOptions } from "../common/checks";
+import { type Answer, shown } from "../common/errors";
+import { briefly, ignore } from "../common/waiting";
 import type { Saga } from "../saga";
 import type { Kind } from "../sagas/context";
 import { type Runner, substitute } from "../transaction/runner";

@@ -1,13 +1,13 @@
 // One attempt: the work, and then its commit or its abort.
 
-import { finished } from "../base/checks";
-import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../base/errors";
-import { abortable, briefly, onAbort } from "../base/waiting";
 import { countAbort } from "../branches/inbox";
 import { inside } from "../branches/scopes";
 import { isFinal, isTransient } from "../branches/transient";
 import { ABORT_PATIENCE } from "../cluster/cluster";
 import type { Outcome } from "../cluster/exchange";
+import { finished } from "../common/checks";
+import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../common/errors";
+import { abortable, briefly, onAbort } from "../common/waiting";
 import { prepareAll } from "./entry";
 import type { Registry } from "./holdings";
 import type { State } from "./state";

@@ -1,10 +1,10 @@
 // What all blocks have in common: their options, their message and their PREPARE.
 
-import { checkName, checkOptions } from "../base/checks";
-import { shown } from "../base/errors";
-import { checkedKey } from "../base/receiving";
 import type { Branch, Entry } from "../branches/branch";
 import { takeMessage } from "../branches/inbox";
+import { checkName, checkOptions } from "../common/checks";
+import { shown } from "../common/errors";
+import { checkedKey } from "../common/receiving";
 import type { State } from "./state";
 import type { AtOptions } from "./transaction";
 

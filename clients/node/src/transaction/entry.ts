@@ -1,9 +1,9 @@
 // The course of one `at` at a registered database. All such blocks at one database share a branch.
 
-import { checkFunction, checkName, finished } from "../base/checks";
-import { NotPrepared, unwrapped } from "../base/errors";
 import type { Entry } from "../branches/branch";
 import { inside, scopes } from "../branches/scopes";
+import { checkFunction, checkName, finished } from "../common/checks";
+import { NotPrepared, unwrapped } from "../common/errors";
 import { blockAt, cannotTakeBack, checkedEntry, prepare, receive } from "./blocks";
 import type { Held, Registry } from "./holdings";
 import type { State } from "./state";

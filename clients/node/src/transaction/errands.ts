@@ -1,6 +1,6 @@
-import { Unavailable, Unknown } from "../base/errors";
 import type { Fate } from "../branches/fate";
 import type { Signal } from "../cluster/protocol";
+import { Unavailable, Unknown } from "../common/errors";
 
 /** The starts and the signals that depend on a transaction's commit. */
 export class Errands {

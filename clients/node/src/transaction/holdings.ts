@@ -1,10 +1,10 @@
 // The connections of registered databases that one transaction holds until its end.
 
-import { Conflict, NotPrepared } from "../base/errors";
-import { shared } from "../base/shared";
 import { branchFor } from "../branches";
 import type { Branch, Entry } from "../branches/branch";
 import { FURTHER_WAIT } from "../branches/starving";
+import { Conflict, NotPrepared } from "../common/errors";
+import { shared } from "../common/shared";
 import { registeredSource } from "../drivers/sources";
 import type { State } from "./state";
 

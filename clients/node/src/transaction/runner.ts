@@ -1,12 +1,12 @@
-import { checkedId, checkFunction, checkName, checkOptions, finished } from "../base/checks";
-import { shown } from "../base/errors";
-import { shared } from "../base/shared";
-import { abortable, Backoff, ignore } from "../base/waiting";
 import type { Engine } from "../branches/fate";
 import { scopes } from "../branches/scopes";
 import { awaited, isCongestion, isFinal, isTransient } from "../branches/transient";
 import type { Cluster } from "../cluster/cluster";
 import { takeTurn } from "../cluster/turns";
+import { checkedId, checkFunction, checkName, checkOptions, finished } from "../common/checks";
+import { shown } from "../common/errors";
+import { shared } from "../common/shared";
+import { abortable, Backoff, ignore } from "../common/waiting";
 import { runAttempt } from "./attempt";
 import type { Registry } from "./holdings";
 import { type PassedBlock, State } from "./state";

@@ -1,8 +1,8 @@
-import { NotPrepared } from "../base/errors";
-import type { Written } from "../base/values";
 import type { Method } from "../branches/driver";
 import { type Engine, Fate, type StepLimits } from "../branches/fate";
 import type { Commit, Next, Release } from "../cluster/protocol";
+import { NotPrepared } from "../common/errors";
+import type { Written } from "../common/values";
 import { Errands } from "./errands";
 import { Holdings } from "./holdings";
 import type { AtOptions } from "./transaction";

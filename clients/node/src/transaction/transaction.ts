@@ -1,8 +1,8 @@
-import { checkFunction } from "../base/checks";
-import { shown } from "../base/errors";
-import type { Once } from "../base/receiving";
-import { appended, document, parsed, type Part, writtenPart } from "../base/values";
 import type { Native } from "../branches/driver";
+import { checkFunction } from "../common/checks";
+import { shown } from "../common/errors";
+import type { Once } from "../common/receiving";
+import { appended, document, parsed, type Part, writtenPart } from "../common/values";
 import type { ConnectionOf, Databases, HandleOf } from "../drivers/handles";
 import { enter } from "./entry";
 import type { Registry } from "./holdings";
