@@ -44,6 +44,7 @@
     <tests.excluded>long</tests.excluded>
     <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto</argLine>
 
+    <archunit.version>1.4.1</archunit.version>
     <assertj.version>3.27.7</assertj.version>
     <awaitility.version>4.3.0</awaitility.version>
     <junit.version>5.14.5</junit.version>

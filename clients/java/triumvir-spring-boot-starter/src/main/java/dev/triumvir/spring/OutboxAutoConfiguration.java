@@ -1,5 +1,7 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.observe.TraceParent;
+import dev.triumvir.spring.internal.outbox.LocalTransactions;
 import dev.triumvir.xa.Outbox;
 import io.micrometer.tracing.Tracer;
 import java.util.function.Supplier;

@@ -1,5 +1,9 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.guard.Guard;
+import dev.triumvir.spring.internal.outbox.LocalTransactions;
+import dev.triumvir.spring.internal.outbox.ThreadTransactions;
+import dev.triumvir.spring.internal.pools.DataSourcePool;
 import dev.triumvir.xa.Outbox;
 import dev.triumvir.xa.internal.jdbc.Standby;
 import dev.triumvir.xa.internal.link.Receipt;

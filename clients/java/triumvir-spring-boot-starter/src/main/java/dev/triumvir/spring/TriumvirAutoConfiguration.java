@@ -1,5 +1,17 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.guard.EnlistmentCheck;
+import dev.triumvir.spring.internal.guard.Sources;
+import dev.triumvir.spring.internal.observe.HealthReport;
+import dev.triumvir.spring.internal.observe.TraceParent;
+import dev.triumvir.spring.internal.observe.TriumvirMetrics;
+import dev.triumvir.spring.internal.pools.ResourceNames;
+import dev.triumvir.spring.internal.pools.Shutdown;
+import dev.triumvir.spring.internal.replacement.FieldGuards;
+import dev.triumvir.spring.internal.support.BootVersions;
+import dev.triumvir.spring.internal.support.Narayana;
+import dev.triumvir.spring.internal.support.Settings;
+import dev.triumvir.spring.internal.support.SetupException;
 import dev.triumvir.xa.Triumvir;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
@@ -120,7 +132,7 @@ public final class TriumvirAutoConfiguration {
     @Bean
     EnlistmentCheck triumvirEnlistmentCheck(
             ConfigurableListableBeanFactory beans, List<EnlistmentCheck.Rule<?>> rules, Sources sources) {
-        return new EnlistmentCheck(beans, rules, sources);
+        return new EnlistmentCheck(beans, rules, sources, new FieldGuards(sources));
     }
 
     @Bean

@@ -1,5 +1,8 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.pools.DataSourcePools;
+import dev.triumvir.spring.internal.pools.Drivers;
+import dev.triumvir.spring.internal.support.SetupException;
 import dev.triumvir.xa.Triumvir;
 import io.agroal.api.AgroalDataSource;
 import java.sql.Connection;

@@ -33,7 +33,6 @@ public record TriumvirProperties(
         @DefaultValue Pool pool,
         @DefaultValue Jms jms,
         @DefaultValue List<String> nonXaBeans) {
-
     /** Binds the properties. */
     @ConstructorBinding
     public TriumvirProperties {}
@@ -129,13 +128,6 @@ public record TriumvirProperties(
         /** A pool without init SQL and leak detection. */
         public Pool(int maxSize, int minSize, Duration acquisitionTimeout, Duration maxLifetime) {
             this(maxSize, minSize, acquisitionTimeout, maxLifetime, null, Duration.ZERO);
-        }
-
-        /** With what one data source overrides. */
-        Pool with(Database database) {
-            int size = database.maxPoolSize() == null ? maxSize : database.maxPoolSize();
-            String sql = database.initSql() == null ? initSql : database.initSql();
-            return new Pool(size, minSize, acquisitionTimeout, maxLifetime, sql, leakTimeout);
         }
     }
 

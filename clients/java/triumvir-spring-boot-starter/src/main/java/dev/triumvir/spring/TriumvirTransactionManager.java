@@ -1,5 +1,6 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.TriumvirException;
 import jakarta.transaction.Status;

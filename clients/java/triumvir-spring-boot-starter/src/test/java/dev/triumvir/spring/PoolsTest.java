@@ -8,6 +8,7 @@ import dev.triumvir.junit.internal.Await;
 import dev.triumvir.spring.Shop.Cancelled;
 import dev.triumvir.xa.Status;
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.support.Proxies;
 import jakarta.jms.ConnectionFactory;
 import java.sql.Connection;
 import java.sql.SQLException;

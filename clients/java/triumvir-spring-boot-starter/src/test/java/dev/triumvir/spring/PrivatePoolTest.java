@@ -10,6 +10,7 @@ import static org.springframework.core.NestedExceptionUtils.getMostSpecificCause
 import com.zaxxer.hikari.HikariDataSource;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
+import dev.triumvir.xa.internal.support.Proxies;
 import jakarta.transaction.Status;
 import jakarta.transaction.UserTransaction;
 import java.lang.reflect.InvocationHandler;

@@ -2,6 +2,7 @@ package dev.triumvir.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import dev.triumvir.spring.internal.guard.ReadOnlyConnection;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;

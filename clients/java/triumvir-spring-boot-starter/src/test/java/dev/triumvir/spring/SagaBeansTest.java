@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.LaterException;
 import dev.triumvir.xa.Saga;
 import dev.triumvir.xa.SagaStatus;

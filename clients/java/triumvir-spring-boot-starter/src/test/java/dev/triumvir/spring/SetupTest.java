@@ -5,6 +5,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import dev.triumvir.spring.internal.support.Settings;
+import dev.triumvir.spring.internal.support.SetupException;
 import dev.triumvir.xa.Status;
 import dev.triumvir.xa.Triumvir;
 import jakarta.jms.ConnectionFactory;

@@ -9,6 +9,8 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
 import dev.triumvir.spring.Shop.Cancelled;
+import dev.triumvir.spring.internal.pools.DataSourcePool;
+import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.TriumvirException;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;

@@ -6,6 +6,8 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.zaxxer.hikari.HikariDataSource;
 import dev.triumvir.spring.Shop.Cancelled;
+import dev.triumvir.spring.internal.guard.ConnectionFactoryKind;
+import dev.triumvir.spring.internal.support.SetupException;
 import jakarta.jms.ConnectionFactory;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
@@ -577,7 +579,7 @@ class WithoutXaTest {
 
     @Test
     void aListenerWhoseFieldsCannotBeReadStopsTheStart() {
-        assertThatThrownBy(() -> JmsConfiguration.fieldsFit(new Object(), factory -> false))
+        assertThatThrownBy(() -> ConnectionFactoryKind.fieldsFit(new Object(), factory -> false))
                 .isInstanceOf(SetupException.class);
     }
 

@@ -56,11 +56,12 @@ public final class Proxies {
     }
 
     /** A proxy that equals only itself. Its text leaves out that of the driver, which may have a password. */
-    public static Object of(String text, InvocationHandler handler, Class<?>... types) {
+    public static Object of(Object text, InvocationHandler handler, Class<?>... types) {
         return create(Proxies.class.getClassLoader(), text, handler, types);
     }
 
-    private static Object create(ClassLoader loader, Object text, InvocationHandler handler, Class<?>[] types) {
+    /** The same, for interfaces that only this class loader may see. */
+    public static Object create(ClassLoader loader, Object text, InvocationHandler handler, Class<?>... types) {
         return Proxy.newProxyInstance(loader, types, (self, method, arguments) -> {
             if (method.getDeclaringClass() != Object.class) {
                 return handler.invoke(self, method, arguments);

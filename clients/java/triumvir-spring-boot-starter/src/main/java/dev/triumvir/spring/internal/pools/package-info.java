@@ -1,0 +1,2 @@
+/** The pools around the data sources and connection factories with XA. This package is not API. */
+package dev.triumvir.spring.internal.pools;

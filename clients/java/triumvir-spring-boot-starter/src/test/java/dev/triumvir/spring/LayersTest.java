@@ -1,0 +1,42 @@
+package dev.triumvir.spring;
+
+import com.tngtech.archunit.core.domain.JavaClasses;
+import com.tngtech.archunit.core.importer.ClassFileImporter;
+import com.tngtech.archunit.core.importer.ImportOption;
+import com.tngtech.archunit.lang.syntax.ArchRuleDefinition;
+import com.tngtech.archunit.library.Architectures;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/** Which package of the starter may use which. */
+class LayersTest {
+    private static final String ROOT = "dev.triumvir.spring";
+    private static final JavaClasses CLASSES = new ClassFileImporter()
+            .withImportOption(new ImportOption.DoNotIncludeTests())
+            .importPackages(ROOT);
+
+    @Test
+    void eachPackageUsesOnlyThoseBelowIt() {
+        var layers = Architectures.layeredArchitecture().consideringOnlyDependenciesInLayers();
+        for (String name : List.of("support", "pools", "guard", "replacement", "observe", "outbox")) {
+            layers = layers.layer(name).definedBy(ROOT + ".internal." + name);
+        }
+        layers.whereLayer("support").mayNotAccessAnyLayer()
+                .whereLayer("outbox").mayNotAccessAnyLayer()
+                .whereLayer("observe").mayOnlyAccessLayers("support")
+                .whereLayer("pools").mayOnlyAccessLayers("support")
+                .whereLayer("guard").mayOnlyAccessLayers("support", "pools")
+                .whereLayer("replacement").mayOnlyAccessLayers("guard")
+                .ensureAllClassesAreContainedInArchitectureIgnoring(ROOT)
+                .check(CLASSES);
+    }
+
+    @Test
+    void onlyTheAutoConfigurationKnowsTheReplacementOfFields() {
+        ArchRuleDefinition.noClasses()
+                .that().resideOutsideOfPackage("..replacement")
+                .and().doNotBelongToAnyOf(TriumvirAutoConfiguration.class)
+                .should().dependOnClassesThat().resideInAPackage("..replacement")
+                .check(CLASSES);
+    }
+}
