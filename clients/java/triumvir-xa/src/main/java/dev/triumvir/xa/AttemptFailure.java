@@ -2,6 +2,7 @@ package dev.triumvir.xa;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import dev.triumvir.xa.internal.cluster.Released;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.saga.Run;
@@ -13,8 +14,6 @@ import java.util.Optional;
 record AttemptFailure(Throwable caught) {
     /** The row may be that of a transaction which was about to be undone. So it gets two more attempts. */
     private static final int UNIQUE_VIOLATIONS_RETRIED = 2;
-    /** The cluster recognizes these words at the end of a reason, which it cuts after 1,024 bytes. */
-    private static final String TOOK_EFFECT = ". The step itself has taken effect";
 
     /** Carries an exception of the application's code, or a checked one, through the transactor. */
     static final class Thrown extends RuntimeException {
@@ -97,13 +96,14 @@ record AttemptFailure(Throwable caught) {
         if (!run.hasLease()) {
             return Map.of("step", Map.of("error", why));
         }
+        String traceback = wellFormed(Log.trace(error));
         if (error instanceof MalformedReport) {
-            why = wellFormed("%.250s".formatted(reason())) + TOOK_EFFECT;
+            Object step = run.hasLevel11() ? Map.of("took_effect", reason()) : Released.tookEffectStep(reason());
+            return Map.of("step", step, "traceback", traceback);
         }
         boolean isFatal = Failures.anyCause(caught, BadResult.class::isInstance)
-                || error instanceof MalformedReport
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
-        return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", wellFormed(Log.trace(error)));
+        return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", traceback);
     }
 
     /** The cluster refuses half of a surrogate pair. */

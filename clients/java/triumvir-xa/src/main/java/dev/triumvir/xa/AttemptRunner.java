@@ -87,10 +87,10 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
         next.get().ifPresent(claim -> step.put("next", claim));
         Decision decision = triumvir.coordinator().cluster.commit(run.id, List.of(), List.of(), step);
         if (decision.isMalformed()) {
-            throw new AttemptFailure.MalformedReport(decision.reason());
+            throw new AttemptFailure.MalformedReport(decision.message());
         }
         if (decision.outcome() != Outcome.COMMITTED) {
-            throw new TriumvirException(decision.reason(), run.id, decision.outcome(), decision.isTransient(), null);
+            throw decision.error("", run.id);
         }
         return decision.next();
     }

@@ -3,6 +3,7 @@ package dev.triumvir.xa;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.jdbc.Markers;
 import dev.triumvir.xa.internal.jdbc.Markers.Marker;
@@ -30,7 +31,8 @@ final class LocalStep {
         this.runner = runner;
         this.run = run;
         local = run.claimed.object("local");
-        table = markers.of(run.claimed);
+        Coordinator coordinator = runner.triumvir().coordinator();
+        table = markers.of(run.claimed, () -> coordinator.sagaCalls.markers(run.hasLevel11()));
     }
 
     /** Returns the report that the database has committed, by this attempt or another one, or throws the failure. */

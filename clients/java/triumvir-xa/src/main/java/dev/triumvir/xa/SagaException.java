@@ -7,12 +7,19 @@ public final class SagaException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
     private final String code;
+    private final String reason;
     private final boolean isInDoubt;
 
     /** For the library, and for tests of an application's error handling. The code may be null. */
     public SagaException(String message, String code, boolean isInDoubt) {
+        this(message, code, null, isInDoubt);
+    }
+
+    /** The same with a {@link #reason}, which may be null. */
+    public SagaException(String message, String code, String reason, boolean isInDoubt) {
         super(isInDoubt ? "it is not known whether the saga was changed: " + message : message);
         this.code = code;
+        this.reason = reason;
         this.isInDoubt = isInDoubt;
     }
 
@@ -24,5 +31,10 @@ public final class SagaException extends RuntimeException {
     /** Whether the call may have changed the saga. */
     public boolean isInDoubt() {
         return isInDoubt;
+    }
+
+    /** The cluster's word for its refusal, such as {@code other-input}. Empty if it has given none. */
+    public Optional<String> reason() {
+        return Optional.ofNullable(reason);
     }
 }

@@ -1,6 +1,7 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Released;
 import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -147,6 +148,11 @@ public final class SagaStatus {
     /** Why it is stuck, or else why the last attempt at the current step has failed. */
     public Optional<String> error() {
         return text("stuck").or(() -> text("error"));
+    }
+
+    /** Whether it is stuck at a step that has taken effect, because the cluster has refused the step's result. */
+    public boolean tookEffect() {
+        return Released.tookEffect(saga);
     }
 
     /** The version of its plan, if that has one. */

@@ -170,7 +170,7 @@ public final class Triumvir implements AutoCloseable {
         String id = Ids.checked(transactionId);
         Cluster.Decision decision = coordinator.cluster.abort(id, "");
         if (decision.outcome() == Outcome.UNKNOWN) {
-            Log.warn("the outcome of " + id + " is unknown: " + decision.reason());
+            Log.warn("the outcome of " + id + " is unknown: " + decision.message());
         }
         return decision.outcome();
     }

@@ -11,15 +11,28 @@ public final class TriumvirException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
     private final String transactionId;
+    private final String reason;
     private final Outcome outcome;
     private final boolean isTransient;
 
     /** For the library, and for tests of an application's error handling. The id and the cause may be null. */
     public TriumvirException(
             String message, String transactionId, Outcome outcome, boolean isTransient, Throwable cause) {
+        this(message, transactionId, outcome, isTransient, cause, null);
+    }
+
+    /** The same with a {@link #reason}, which may be null. */
+    public TriumvirException(
+            String message,
+            String transactionId,
+            Outcome outcome,
+            boolean isTransient,
+            Throwable cause,
+            String reason) {
         super(transactionId == null ? message : message + " (transaction " + transactionId + ")", cause);
         this.transactionId = transactionId;
         this.outcome = outcome;
+        this.reason = reason;
         this.isTransient = isTransient;
     }
 
@@ -55,5 +68,10 @@ public final class TriumvirException extends RuntimeException {
     /** Whether nothing is committed, and a retry of the work in a new transaction can succeed. */
     public boolean isTransient() {
         return isTransient;
+    }
+
+    /** The cluster's word for its refusal, such as {@code malformed}. Empty if it has given none. */
+    public Optional<String> reason() {
+        return Optional.ofNullable(reason);
     }
 }

@@ -36,6 +36,7 @@ final class Gateway implements AutoCloseable {
     /** {@code call} is the last word of the path. */
     record Request(String method, String call, String path, String body, String traceparent, int port) {}
 
+    /** With the status 0, the connection is closed without an answer. */
     record Answer(int status, String body) {}
 
     /** Answers a request. */
@@ -128,6 +129,9 @@ final class Gateway implements AutoCloseable {
                         .answer(request);
             } catch (Exception e) {
                 answer = BAD_GATEWAY;
+            }
+            if (answer.status() == 0) {
+                throw new IOException("makes the server close the connection");
             }
             exchange.sendResponseHeaders(answer.status(), 0);
             exchange.getResponseBody().write(answer.body().getBytes(UTF_8));

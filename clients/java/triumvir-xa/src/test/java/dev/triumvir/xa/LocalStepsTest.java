@@ -169,7 +169,23 @@ class LocalStepsTest extends SagaScenario {
                 .timeout(LONG));
         saga.start("local", null);
 
-        assertThat(awaitStuck(saga, "local").failed().get(0).error()).endsWith(". The step itself has taken effect");
+        assertThat(awaitStuck(saga, "local").tookEffect()).isTrue();
+    }
+
+    @Test
+    void theClusterHandsOutTheSqlOnce() throws Exception {
+        Gateway gateway = gateway();
+        gateway.on("markers", request ->
+                new Gateway.Answer(200, gateway.forward(request).body().replace("{step}", "upper({step})")));
+        Triumvir instance = start(owner(gateway.address()));
+        Pool own = closing(new Pool(wrap(instance, orders())));
+        Saga saga = work(instance.saga(kind()).lease(LONG).local("take", own.source, NOTHING).timeout(LONG));
+        run(saga, "1");
+        run(saga, "2");
+
+        assertThat(Shared.postgres().query("orders", "select step from triumvir_step where kind = '" + kind() + "'"))
+                .containsExactly("TAKE", "TAKE");
+        assertThat(gateway.requests("markers")).hasSize(1);
     }
 
     private static Object nest(int levels, Object value) {

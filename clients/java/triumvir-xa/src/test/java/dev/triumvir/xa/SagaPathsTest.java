@@ -241,7 +241,7 @@ class SagaPathsTest extends SagaScenario {
         Gateway gateway = gateway();
         gateway.on(kind(), request -> {
             var fields = new HashMap<>(Json.parse(gateway.forward(request).body().getBytes(UTF_8)).fields());
-            fields.keySet().removeAll(List.of("visit", "now_millis"));
+            fields.keySet().removeAll(List.of("visit", "now_millis", "feature_level"));
             return new Gateway.Answer(200, new String(Json.write(fields), UTF_8));
         });
         Map<String, Saga.Action> features = Map.of(

@@ -51,6 +51,29 @@ class SagaProgressTest extends SagaScenario {
     }
 
     @Test
+    void aDelayedHeartbeatDoesNotBringItsProgressBack() throws Exception {
+        Gateway gateway = gateway();
+        var delayed = new CompletableFuture<Gateway.Request>();
+        gateway.on("heartbeat", request -> delayed.complete(request) ? Gateway.BAD_GATEWAY : gateway.forward(request));
+        gateway.on("abort", request -> {
+            gateway.forward(delayed.get());
+            return gateway.forward(request);
+        });
+        Saga saga = work(declare(gateway)
+                .call("encode", attempt -> {
+                    if (attempt.failures() == 0) {
+                        attempt.heartbeat("early");
+                        attempt.heartbeat("late");
+                        throw new IOException("the disk is full");
+                    }
+                    attempt.setResult(attempt.progress());
+                })
+                .timeout(LONG));
+
+        assertThat(run(saga, "1").results()).containsEntry("encode", "late");
+    }
+
+    @Test
     void theProgressOfADroppedHeartbeatSurvives() throws Exception {
         List<String> seen = new CopyOnWriteArrayList<>();
         Saga saga = work(declare()

@@ -1,5 +1,6 @@
 package dev.triumvir.xa;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.internal.Await;
@@ -8,6 +9,7 @@ import dev.triumvir.xa.internal.cluster.Json;
 import java.io.IOException;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -257,7 +259,9 @@ class SagaWorkersTest extends SagaScenario {
         var refused = new AtomicInteger();
         gateway.on(kind(), request -> {
             if (body(request).fields().keySet().stream().allMatch("steps"::equals)) {
-                return gateway.forward(request);
+                var fields = new HashMap<>(Json.parse(gateway.forward(request).body().getBytes(UTF_8)).fields());
+                fields.keySet().removeAll(List.of("visit", "feature_level"));
+                return new Gateway.Answer(200, new String(Json.write(fields), UTF_8));
             }
             refused.incrementAndGet();
             return new Gateway.Answer(400, """

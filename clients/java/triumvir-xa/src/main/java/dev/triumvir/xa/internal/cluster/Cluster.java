@@ -1,6 +1,7 @@
 package dev.triumvir.xa.internal.cluster;
 
 import dev.triumvir.xa.Outcome;
+import dev.triumvir.xa.TriumvirException;
 import dev.triumvir.xa.internal.cluster.HttpConnection.Response;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
@@ -25,25 +26,36 @@ public final class Cluster {
     private static final long SILENCE_POLL_MILLIS = 20;
 
     /**
-     * What the cluster says about a commit request. The reason is empty after a commit.
+     * What the cluster says about a commit request. The message is empty after a commit.
      *
      * @param next the saga's next attempt. It is empty unless the request has claimed and got one
+     * @param reason the cluster's word for its refusal, or null
      */
-    public record Decision(Outcome outcome, String reason, boolean isTransient, boolean isMalformed, Json next) {
+    public record Decision(
+            Outcome outcome, String message, boolean isTransient, boolean isMalformed, Json next, String reason) {
+        Decision because(Json problem) {
+            return new Decision(outcome, message, isTransient, isMalformed, next, Released.reason(problem));
+        }
+
+        /** The error for a transaction that is not known to be committed. Its message begins with the prefix. */
+        public TriumvirException error(String prefix, String id) {
+            return new TriumvirException(prefix + message, id, outcome, isTransient, null, reason);
+        }
+
         static Decision committed(Json next) {
-            return new Decision(Outcome.COMMITTED, "", false, false, next);
+            return new Decision(Outcome.COMMITTED, "", false, false, next, null);
         }
 
-        static Decision rolledBack(String reason, boolean isTransient) {
-            return new Decision(Outcome.ROLLED_BACK, reason, isTransient, false, Json.EMPTY);
+        static Decision rolledBack(String message, boolean isTransient) {
+            return new Decision(Outcome.ROLLED_BACK, message, isTransient, false, Json.EMPTY, null);
         }
 
-        static Decision malformed(String reason) {
-            return new Decision(Outcome.ROLLED_BACK, reason, false, true, Json.EMPTY);
+        static Decision malformed(String message) {
+            return new Decision(Outcome.ROLLED_BACK, message, false, true, Json.EMPTY, null);
         }
 
-        static Decision unknown(String reason) {
-            return new Decision(Outcome.UNKNOWN, reason, false, false, Json.EMPTY);
+        static Decision unknown(String message) {
+            return new Decision(Outcome.UNKNOWN, message, false, false, Json.EMPTY, null);
         }
     }
 
@@ -109,28 +121,32 @@ public final class Cluster {
         if (response.status() < 300) {
             return Decision.committed(response.document().object("next"));
         }
-        String reason = Exchange.explain(response.document());
+        return refused(id, !outside.isEmpty(), exchange, response).because(response.document());
+    }
+
+    private Decision refused(String id, boolean hasOutside, Exchange exchange, Response response) {
+        String message = Exchange.explain(response.document());
         if (response.document().is("code", EXPIRED)) {
             whenIdExpires.run();
             // Only this request can commit the id, and the cluster keeps a commit until it is confirmed.
-            if (!outside.isEmpty() && !exchange.wasInDoubt()) {
+            if (hasOutside && !exchange.wasInDoubt()) {
                 return Decision.rolledBack("the id is too old, or from before a restore of the cluster", true);
             }
         }
         if (response.document().is("code", SagaCalls.MALFORMED) && !exchange.isInDoubt()) {
-            return Decision.malformed(reason);
+            return Decision.malformed(message);
         }
         boolean isDown = response.document().is("code", Exchange.PARTICIPANT_DOWN);
         if (response.status() == 409 || !exchange.isInDoubt()) {
-            return Decision.rolledBack(reason, isDown || response.document().is("retry", "new-transaction"));
+            return Decision.rolledBack(message, isDown || response.document().is("retry", "new-transaction"));
         }
         // An earlier attempt may still be on its way.
-        return isDown ? abort(id, reason) : Decision.unknown(reason);
+        return isDown ? abort(id, message) : Decision.unknown(message);
     }
 
     /** Aborts a transaction unless it is committed. */
-    public Decision abort(String id, String reason) {
-        return sendAbort(id, Map.of(), reason);
+    public Decision abort(String id, String message) {
+        return sendAbort(id, Map.of(), message);
     }
 
     /** The same for an attempt. The body says why. */
@@ -138,12 +154,12 @@ public final class Cluster {
         return sendAbort(id, body, "");
     }
 
-    private Decision sendAbort(String id, Object body, String reason) {
+    private Decision sendAbort(String id, Object body, String message) {
         try {
             Response response =
                     send(new Exchange(replicas, "/v1/transactions/" + id + "/abort", body, "outcome", null), false);
             return switch (response.status()) {
-                case 200 -> Decision.rolledBack(reason, true);
+                case 200 -> Decision.rolledBack(message, true);
                 case 409 -> Decision.committed(Json.EMPTY);
                 default -> Decision.unknown(Exchange.explain(response.document()));
             };

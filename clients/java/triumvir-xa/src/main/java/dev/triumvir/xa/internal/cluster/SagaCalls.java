@@ -31,6 +31,7 @@ public final class SagaCalls {
 
     private final Replicas replicas;
     private final Settings settings;
+    private volatile Json markers;
 
     public SagaCalls(Replicas replicas, Settings settings) {
         this.replicas = replicas;
@@ -119,6 +120,14 @@ public final class SagaCalls {
         return send(exchange, timeout, false, isCancelled);
     }
 
+    /** The SQL of local steps, by the database's product. It asks the cluster once, if that hands it out. */
+    public Json markers(boolean isHandedOut) {
+        if (isHandedOut && markers == null) {
+            markers = send(new Exchange(replicas, "/v1/markers", null, "postgres", null), false, () -> false);
+        }
+        return isHandedOut ? markers : Released.markers();
+    }
+
     /** A request about {@code KIND} or {@code KIND/NAME}. Returns all schedules of that kind. */
     public List<Json> schedules(String method, String name, Object body) {
         var exchange = new Exchange(replicas, method, "/v1/schedules/" + name, body, "schedules", null);
@@ -138,10 +147,11 @@ public final class SagaCalls {
         }
         Json document = response.document();
         if (response.status() != 200) {
-            boolean isTooOld = document.is("code", MALFORMED) && document.text("detail").endsWith(" does not exist");
+            String reason = Released.reason(document);
+            boolean isTooOld = "unknown-path".equals(reason);
             String hint = isTooOld ? "this call needs a higher feature level than the cluster has: " : "";
             throw new SagaException(
-                    hint + Exchange.explain(document), document.text("code"), isChange && exchange.isInDoubt());
+                    hint + Exchange.explain(document), document.text("code"), reason, isChange && exchange.isInDoubt());
         }
         return document;
     }

@@ -463,11 +463,11 @@ public final class Transaction {
         boolean isOnlyForSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
         Decision decision = coordinator.cluster.commit(id, resources, parts.all(), isOnlyForSagas ? Map.of() : step);
         if (decision.outcome() == Outcome.UNKNOWN) {
-            String reason = "the outcome is unknown, and recovery will finish the branches: " + decision.reason();
-            throw new TriumvirException(reason, id, Outcome.UNKNOWN, false, null);
+            throw decision.error("the outcome is unknown, and recovery will finish the branches: ", id);
         }
         if (decision.outcome() != Outcome.COMMITTED) {
-            throw rollBack(decision.reason(), decision.isTransient(), null);
+            new Ending(coordinator, branches, Branch::rollback).inTurn();
+            throw decision.error("rolled back: ", id);
         }
         new Ending(coordinator, branches, Branch::commit).inTurn();
         for (Branch branch : branches) {

@@ -1,37 +1,62 @@
 package dev.triumvir.xa.internal.jdbc;
 
-/**
- * The statements of {@link Markers}. The last two are formats, which take the table's name.
- *
- * @param findSchema has a row with the quoted name of the table's schema, if the table exists
- */
-record MarkerSql(String findSchema, String create, String insert, String delete) {
-    static final MarkerSql POSTGRES = new MarkerSql(
-            "SELECT relnamespace::regnamespace::text FROM pg_catalog.pg_class WHERE oid = to_regclass('triumvir_step')",
-            """
-            CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL,
-              at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL,
-              value text NOT NULL);
-            CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)""",
-            """
-            INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) SELECT ?, ?, ?, ?, ?, ?, ?
-            WHERE extract(epoch FROM clock_timestamp()) * 1000 < ? + 86400000
-              AND (current_setting('synchronous_commit') NOT IN ('off', 'local')
-                OR set_config('synchronous_commit', 'on', true) = 'on')""",
-            """
-            DELETE FROM %1$s WHERE id = ANY (ARRAY(
-              SELECT id FROM %1$s WHERE kind = ? AND at_millis < ? ORDER BY at_millis LIMIT %2$s))""");
+import static java.nio.charset.StandardCharsets.UTF_8;
 
-    static final MarkerSql MARIADB = new MarkerSql(
-            """
-            SELECT concat('`', replace(database(), '`', '``'), '`') FROM information_schema.tables
-            WHERE table_schema = database() AND table_name = 'triumvir_step'""",
-            """
-            CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL,
-              at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL,
-              value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin""",
-            """
-            INSERT INTO %s (id, kind, at_millis, saga, step, refused, value) SELECT ?, ?, ?, ?, ?, ?, ?
-            FROM DUAL WHERE UNIX_TIMESTAMP() * 1000 < ? + 86400000""",
-            "DELETE FROM %s WHERE kind = ? AND at_millis < ? ORDER BY at_millis, id LIMIT %s");
+import dev.triumvir.xa.internal.cluster.Json;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import java.util.function.UnaryOperator;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The cluster's statements for one table of markers. The table's name is null until it is found. */
+record MarkerSql(Json templates, boolean isPostgres, String table) {
+    private static final Pattern PLACEHOLDER = Pattern.compile("\\{(\\w+)}");
+    private static final Pattern HARMLESS = Pattern.compile("[\\w.-]*");
+
+    static String hex(String text) {
+        return HexFormat.of().formatHex(text.getBytes(UTF_8));
+    }
+
+    static String unhex(String digits) {
+        return new String(HexFormat.of().parseHex(digits), UTF_8);
+    }
+
+    /** The statement with this name. The values are parameters, so that the server can keep its plan. */
+    PreparedStatement prepare(Connection connection, String name, Map<String, ?> values) throws SQLException {
+        List<String> parameters = new ArrayList<>();
+        PreparedStatement statement = connection.prepareStatement(fill(templates.text(name), values, value -> {
+            parameters.add(value);
+            return "?";
+        }));
+        for (int i = 0; i < parameters.size(); i++) {
+            statement.setString(i + 1, parameters.get(i));
+        }
+        return statement;
+    }
+
+    /** The list of statements with this name. The values are in their text. */
+    String[] texts(String name, Map<String, ?> values) {
+        return templates.list(name).stream()
+                .map(template -> fill((String) template, values, value -> "'" + value + "'"))
+                .toArray(String[]::new);
+    }
+
+    private String fill(String template, Map<String, ?> values, UnaryOperator<String> write) {
+        return PLACEHOLDER.matcher(template).replaceAll(found -> {
+            if (found.group(1).equals("table")) {
+                return Matcher.quoteReplacement(table);
+            }
+            Object value = values.get(found.group(1));
+            if (value == null || !HARMLESS.matcher(value.toString()).matches()) {
+                throw new IllegalArgumentException("the SQL of a local step has no valid value for " + found.group());
+            }
+            return write.apply(value.toString());
+        });
+    }
 }

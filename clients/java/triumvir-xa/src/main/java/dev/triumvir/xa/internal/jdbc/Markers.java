@@ -14,15 +14,18 @@ import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
 import javax.sql.DataSource;
 
 /** The markers of one kind of saga behind one pool. The manual's page "How local steps work" has the rules. */
 public final class Markers {
     private static final Duration SWEEP_INTERVAL = Duration.ofMinutes(5);
-    private static final int SWEEP_ROWS = 500;
+    private static final String NOT_NULL_VIOLATION = "23502";
+    private static final int BAD_NULL = 1048;
     /** With a binary log of statements, InnoDB refuses writes at READ COMMITTED with this error. */
     private static final int NEEDS_ROW_LOG = 1665;
     /** For the statements that no transaction's timeout limits. */
@@ -31,14 +34,11 @@ public final class Markers {
     /** The value is the result and what the step has chosen, or the reason of the refusal. */
     public record Marker(boolean isRefusal, String value) {}
 
-    /** Its name has the schema, because a step may choose another one for its connection. */
-    private record Table(MarkerSql sql, String name) {}
-
     private final DataSource pool;
     private final String kind;
     private final AtomicLong nextSweep = new AtomicLong(System.nanoTime());
-    /** Null until it is found. */
-    private volatile Table table;
+    /** Null until it is found. Its name has the schema, because a step may choose another one for its connection. */
+    private volatile MarkerSql table;
 
     public Markers(DataSource pool, String kind) {
         this.pool = pool;
@@ -46,32 +46,34 @@ public final class Markers {
     }
 
     /** The table for one attempt. Call it outside a transaction: it creates the table if that is missing. */
-    public Step of(Json claimed) throws SQLException {
-        Table known = table;
+    public Step of(Json claimed, Supplier<Json> templates) throws SQLException {
+        MarkerSql known = table;
         if (known == null) {
-            known = alone(Markers::findOrCreate);
+            Json all = templates.get();
+            known = alone(connection -> findOrCreate(connection, all));
             table = known;
         }
         return new Step(known, claimed);
     }
 
-    private static Table findOrCreate(Connection connection) throws SQLException {
+    private static MarkerSql findOrCreate(Connection connection, Json templates) throws SQLException {
         String product = connection.getMetaData().getDatabaseProductName();
         MarkerSql sql = switch (product) {
-            case "PostgreSQL" -> MarkerSql.POSTGRES;
-            case "MariaDB", "MySQL" -> MarkerSql.MARIADB;
+            case "PostgreSQL" -> new MarkerSql(templates.object("postgres"), true, null);
+            case "MariaDB", "MySQL" -> new MarkerSql(templates.object("mariadb"), false, null);
             default ->
                 throw new SQLFeatureNotSupportedException(
                         "a local step needs PostgreSQL, MariaDB or MySQL, and not " + product + ": use step()");
         };
-        Optional<Table> found = find(connection, sql);
+        Optional<MarkerSql> found = find(connection, sql);
         if (found.isPresent()) {
             return found.get();
         }
         String why = "it is not there afterwards";
         try (Statement statement = connection.createStatement()) {
             statement.setQueryTimeout(TIMEOUT_SECONDS);
-            statement.execute(sql.create());
+            // PostgreSQL runs the statements of one text in one transaction. MariaDB has only one.
+            statement.execute(String.join("; ", sql.texts("create", Map.of())));
         } catch (SQLException e) {
             // Another worker may have been faster.
             why = Log.describe(e);
@@ -84,10 +86,17 @@ public final class Markers {
         return found.get();
     }
 
-    private static Optional<Table> find(Connection connection, MarkerSql sql) throws SQLException {
-        try (Statement statement = connection.createStatement();
-                ResultSet row = statement.executeQuery(sql.findSchema())) {
-            return row.next() ? Optional.of(new Table(sql, row.getString(1) + ".triumvir_step")) : Optional.empty();
+    private static Optional<MarkerSql> find(Connection connection, MarkerSql sql) throws SQLException {
+        return query(connection, sql, "find", Map.of())
+                .map(name -> new MarkerSql(sql.templates(), sql.isPostgres(), MarkerSql.unhex(name)));
+    }
+
+    private static Optional<String> query(Connection connection, MarkerSql sql, String name, Map<String, ?> values)
+            throws SQLException {
+        try (PreparedStatement statement = sql.prepare(connection, name, values)) {
+            statement.setQueryTimeout(TIMEOUT_SECONDS);
+            ResultSet row = statement.executeQuery();
+            return row.next() ? Optional.of(row.getString(1)) : Optional.empty();
         }
     }
 
@@ -100,10 +109,10 @@ public final class Markers {
 
     /** What one attempt does with the table. */
     public final class Step {
-        private final Table known;
+        private final MarkerSql known;
         private final Json claimed;
 
-        private Step(Table known, Json claimed) {
+        private Step(MarkerSql known, Json claimed) {
             this.known = known;
             this.claimed = claimed;
         }
@@ -112,7 +121,7 @@ public final class Markers {
         public void enter() throws SQLException {
             try (Connection connection = pool.getConnection();
                     Statement statement = connection.createStatement()) {
-                if (known.sql().equals(MarkerSql.POSTGRES)) {
+                if (known.isPostgres()) {
                     // The server frees the locks of a worker that is paused.
                     statement.execute(
                             "SET LOCAL idle_in_transaction_session_timeout = " + claimed.number("timeout_millis"));
@@ -122,25 +131,24 @@ public final class Markers {
 
         /** The last statement of the branch on this connection. */
         public void insert(Link link, Marker marker) throws SQLException {
-            long millis = claimed.object("local").number("at_millis");
-            String sql = known.sql().insert().formatted(known.name());
-            int rows;
-            try (PreparedStatement statement = ((SqlLink) link).handle.prepareStatement(sql)) {
-                statement.setString(1, claimed.text("key"));
-                statement.setString(2, kind);
-                statement.setLong(3, millis);
-                statement.setString(4, claimed.text("saga"));
-                statement.setString(5, claimed.text("step"));
-                statement.setBoolean(6, marker.isRefusal());
-                statement.setString(7, marker.value());
-                statement.setLong(8, millis);
-                rows = statement.executeUpdate();
+            Map<String, Object> values = Map.of(
+                    "id", claimed.text("key"),
+                    "kind", kind,
+                    "at_millis", claimed.object("local").number("at_millis"),
+                    "saga", MarkerSql.hex(claimed.text("saga")),
+                    "step", claimed.text("step"),
+                    "refused", marker.isRefusal() ? 1 : 0,
+                    "value", MarkerSql.hex(marker.value()));
+            try (PreparedStatement statement = known.prepare(((SqlLink) link).handle, "insert", values)) {
+                if (statement.executeUpdate() != 1) {
+                    throw new SQLException("the table has not taken the marker");
+                }
             } catch (SQLException e) {
+                if (NOT_NULL_VIOLATION.equals(e.getSQLState()) || e.getErrorCode() == BAD_NULL) {
+                    throw new SQLException("the attempt is more than a day old, by the database's clock");
+                }
                 // Without its cause, it does not look like a unique violation of the application.
                 throw Failures.isUniqueViolation(e) ? new SQLException("another attempt has been faster") : e;
-            }
-            if (rows != 1) {
-                throw new SQLException("the attempt is more than a day old, by the database's clock");
             }
         }
 
@@ -164,36 +172,28 @@ public final class Markers {
         }
 
         private Optional<Marker> select(Connection connection) throws SQLException {
-            String sql = "SELECT refused, value FROM " + known.name() + " WHERE id = ?";
-            try (PreparedStatement statement = connection.prepareStatement(sql)) {
-                statement.setQueryTimeout(TIMEOUT_SECONDS);
-                statement.setString(1, claimed.text("key"));
-                readCommitted(connection);
-                try (ResultSet row = statement.executeQuery()) {
-                    return row.next() ? Optional.of(new Marker(row.getBoolean(1), row.getString(2))) : Optional.empty();
-                }
-            }
+            readCommitted(connection);
+            return query(connection, known, "read", Map.of("id", claimed.text("key")))
+                    .map(row -> row.split(",", -1))
+                    .map(fields -> new Marker(fields[1].equals("1"), MarkerSql.unhex(fields[2])));
         }
 
         /** For the next statement. A driver's idea of the level can be stale. PostgreSQL has no lower one. */
         private void readCommitted(Connection connection) throws SQLException {
-            if (known.sql().equals(MarkerSql.MARIADB)) {
+            if (!known.isPostgres()) {
                 try (Statement statement = connection.createStatement()) {
                     statement.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
                 }
             }
         }
 
-        /** The standby that has this write has all that was visible before. A kind needs no escaping. */
+        /** The standby that has this write has all that was visible before. */
         private void confirm(Connection connection) throws SQLException {
-            UUID id = UUID.randomUUID();
-            String insert = "INSERT INTO " + known.name() + " (id, kind, at_millis, saga, step, refused, value)"
-                    + " VALUES ('" + id + "', '" + kind + "', 0, '-', '-', false, '-')";
-            String delete = "DELETE FROM " + known.name() + " WHERE id = '" + id + "'";
+            String[] writes = known.texts("confirm", Map.of("random_id", UUID.randomUUID(), "kind", kind));
             Duration limit = Duration.ofSeconds(TIMEOUT_SECONDS);
-            boolean isAcknowledged = known.sql().equals(MarkerSql.MARIADB)
-                    ? SemiSync.acknowledges(connection, insert, delete)
-                    : PostgresStandby.acknowledges(connection, insert + "; " + delete, limit);
+            boolean isAcknowledged = known.isPostgres()
+                    ? PostgresStandby.acknowledges(connection, String.join("; ", writes), limit)
+                    : SemiSync.acknowledges(connection, writes);
             if (!isAcknowledged) {
                 throw Receipt.unacknowledged();
             }
@@ -210,7 +210,7 @@ public final class Markers {
 
         private void sweep() {
             try {
-                while (alone(this::deleteSome) == SWEEP_ROWS) {
+                while (alone(this::deleteSome) > 0) {
                     // Between two batches, the steps can have the connection.
                     nextSweep.set(System.nanoTime() + SWEEP_INTERVAL.toNanos());
                 }
@@ -232,13 +232,15 @@ public final class Markers {
         }
 
         private int deleteAt(Connection connection, int level) throws SQLException {
+            long before = claimed.object("local").number("expired_before_millis");
+            Map<String, Object> values = Map.of("kind", kind, "before_millis", before);
+            if (query(connection, known, "has_expired", values).isEmpty()) {
+                return 0;
+            }
             int isolation = connection.getTransactionIsolation();
             connection.setTransactionIsolation(level);
-            try (PreparedStatement statement =
-                    connection.prepareStatement(known.sql().delete().formatted(known.name(), SWEEP_ROWS))) {
+            try (PreparedStatement statement = known.prepare(connection, "delete_expired", values)) {
                 statement.setQueryTimeout(TIMEOUT_SECONDS);
-                statement.setString(1, kind);
-                statement.setLong(2, claimed.object("local").number("expired_before_millis"));
                 return statement.executeUpdate();
             } finally {
                 Log.quietly(() -> connection.setTransactionIsolation(isolation));

@@ -100,12 +100,12 @@ final class Claims {
                 throw e;
             }
             String why = "the plan needs a higher feature level than the cluster has: " + e.getMessage();
-            throw new SagaException(why, e.code().orElseThrow(), false);
+            throw new SagaException(why, e.code().orElseThrow(), "feature-level", false);
         }
     }
 
     private static boolean hasUnknownField(SagaException error) {
-        return error.code().isPresent() && error.getMessage().contains("unknown field");
+        return error.reason().equals(Optional.of("unknown-field"));
     }
 
     private Map<Object, Object> body(String text) {

@@ -19,6 +19,7 @@ public final class Heartbeats {
     /** It keeps the progress of a heartbeat that was dropped, for the next one or for {@link #flush}. */
     private final Map<String, Object> body = new HashMap<>();
 
+    private long number;
     private long quietUntil = System.nanoTime();
     /** Why the saga is to be undone. Null until an answer says so. */
     private volatile String cancelled;
@@ -52,8 +53,7 @@ public final class Heartbeats {
     /** Sends the progress of a heartbeat that was dropped. Its answer does not change how the attempt ends. */
     public synchronized void flush() {
         if (body.containsKey("progress") && !run.isAbandoned()) {
-            body.put("attempt", run.id);
-            leases.lastHeartbeat(body);
+            leases.lastHeartbeat(nextRequest());
         }
     }
 
@@ -69,7 +69,6 @@ public final class Heartbeats {
     /** The object {@code later} of the abort. It has the latest progress, because {@link #flush} can fail. */
     public synchronized Map<String, Object> handBack() {
         var later = new HashMap<String, Object>(body);
-        later.remove("attempt");
         later.put("after_millis", 0);
         return later;
     }
@@ -79,9 +78,8 @@ public final class Heartbeats {
     }
 
     private void send() {
-        body.put("attempt", run.id);
         try {
-            Json answer = leases.heartbeat(run, body);
+            Json answer = leases.heartbeat(run, nextRequest());
             body.clear();
             if (answer.fields().get("cancelled") instanceof String reason) {
                 cancelled = reason;
@@ -94,5 +92,15 @@ public final class Heartbeats {
         }
         long millis = Math.min(INTERVAL_MILLIS_MAX, run.claimed.number("timeout_millis") / 4);
         quietUntil = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis);
+    }
+
+    /** By its number, the cluster ignores the progress of a request that a later one has overtaken. */
+    private Map<String, Object> nextRequest() {
+        var request = new HashMap<String, Object>(body);
+        request.put("attempt", run.id);
+        if (run.hasLevel11()) {
+            request.put("number", ++number);
+        }
+        return request;
     }
 }

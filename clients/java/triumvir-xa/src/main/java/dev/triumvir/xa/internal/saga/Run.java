@@ -2,6 +2,7 @@ package dev.triumvir.xa.internal.saga;
 
 import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Released;
 import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import java.util.Optional;
@@ -19,6 +20,7 @@ public final class Run {
     final long began = System.nanoTime();
     final Thread thread = Thread.currentThread();
 
+    private final long level;
     private boolean isWorking = true;
     private long deadline;
     private Timers.Timer timer;
@@ -27,6 +29,7 @@ public final class Run {
 
     Run(Json claimed, Leases leases, BooleanSupplier isStopping) {
         this.claimed = claimed;
+        level = Released.level(claimed);
         id = Ids.checked(claimed.text("id"));
         heartbeats = new Heartbeats(this, leases, isStopping);
         deadline = began + TimeUnit.MILLISECONDS.toNanos(claimed.number("timeout_millis"));
@@ -34,7 +37,7 @@ public final class Run {
 
     /** Only then does the cluster understand choices, children, heartbeats and {@code later}. */
     public boolean hasVisit() {
-        return claimed.number("visit") > 0;
+        return level >= 9;
     }
 
     /** Throws unless the attempt {@linkplain #hasVisit has a visit}. */
@@ -46,7 +49,12 @@ public final class Run {
 
     /** Only then does the cluster understand {@code next}, {@code fatal} and {@code traceback}. */
     public boolean hasLease() {
-        return claimed.number("lease_millis") > 0;
+        return level >= 8;
+    }
+
+    /** Only then does the cluster understand {@code took_effect} and numbered heartbeats, and hand out SQL. */
+    public boolean hasLevel11() {
+        return level >= 11;
     }
 
     /** Whether its time ran out, or the cluster took it back, while it was working. */

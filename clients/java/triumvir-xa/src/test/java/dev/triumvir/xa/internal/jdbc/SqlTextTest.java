@@ -2,8 +2,17 @@ package dev.triumvir.xa.internal.jdbc;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import dev.triumvir.xa.internal.cluster.Json;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.List;
+import java.util.Set;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Named;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
 
 class SqlTextTest {
     private static boolean ends(String sql) {
@@ -50,5 +59,21 @@ class SqlTextTest {
     @Test
     void withoutStandardStringsABackslashEscapes() {
         assertThat(SqlText.statements("select '\\''; commit", true)).containsExactly("select", "commit");
+    }
+
+    /** MariaDB refuses an end inside a branch by itself, so this package scans only the SQL of PostgreSQL. */
+    static Stream<Named<Json>> sharedCases() throws IOException {
+        return Json.parse(Files.readAllBytes(Path.of("../../statements.json"))).objects("cases").stream()
+                .filter(one -> !one.is("server", "mariadb"))
+                .map(one -> Named.of(one.text("name"), one));
+    }
+
+    @ParameterizedTest
+    @MethodSource("sharedCases")
+    void eachStatementOfASharedCaseIsRecognized(Json given) {
+        Set<Object> ends = Set.of("commit", "rollback", "other-end");
+
+        assertThat(SqlText.statements(given.text("sql"), false).stream().map(SqlText::isEnd).toList())
+                .isEqualTo(given.list("kinds").stream().map(ends::contains).toList());
     }
 }
