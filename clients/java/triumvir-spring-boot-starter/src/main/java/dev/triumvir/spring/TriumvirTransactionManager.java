@@ -1,11 +1,13 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.pools.Turns;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.TriumvirException;
 import jakarta.transaction.Status;
 import jakarta.transaction.SystemException;
 import org.springframework.transaction.HeuristicCompletionException;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.transaction.support.DefaultTransactionStatus;
@@ -20,9 +22,21 @@ class TriumvirTransactionManager extends JtaTransactionManager {
     }
 
     @Override
+    protected void doBegin(Object transaction, TransactionDefinition definition) {
+        Turns.beforeBegin(transaction, determineTimeout(definition));
+        try {
+            super.doBegin(transaction, definition);
+        } catch (RuntimeException | Error e) {
+            Turns.afterEnd(transaction, false);
+            throw e;
+        }
+    }
+
+    @Override
     protected void doCommit(DefaultTransactionStatus status) {
         try {
             super.doCommit(status);
+            Turns.afterEnd(status.getTransaction(), true);
         } catch (HeuristicCompletionException e) {
             throw new UnknownOutcomeException(reason(e, Outcome.UNKNOWN));
         } catch (UnexpectedRollbackException e) {
@@ -44,6 +58,7 @@ class TriumvirTransactionManager extends JtaTransactionManager {
         } catch (SystemException | IllegalStateException e) {
             logger.warn("Cannot roll back a transaction that Spring has left open", e);
         }
+        Turns.afterEnd(transaction, false);
         super.doCleanupAfterCompletion(transaction);
     }
 

@@ -66,6 +66,10 @@ import javax.sql.XADataSource;
  * it. {@link TriumvirException#find} gives the reason and the id.
  */
 public final class Triumvir implements AutoCloseable {
+    static {
+        Coordinator.of = Triumvir::coordinator;
+    }
+
     private final Coordinator coordinator;
     private final Enlister enlister;
 

@@ -1,8 +1,10 @@
 package dev.triumvir.spring.internal.pools;
 
+import dev.triumvir.xa.internal.jdbc.LockTimeout;
 import dev.triumvir.xa.internal.support.Proxies;
 import io.agroal.api.AgroalDataSource;
 import io.agroal.api.AgroalDataSourceListener;
+import io.agroal.api.configuration.AgroalDataSourceConfiguration;
 import io.agroal.api.configuration.supplier.AgroalDataSourceConfigurationSupplier;
 import java.io.PrintWriter;
 import java.lang.reflect.InvocationHandler;
@@ -28,10 +30,21 @@ public final class AgroalBridge {
                 .connectionProviderClass(Next.class);
         NEXT.set(source);
         try {
-            return AgroalDataSource.from(configuration, listener);
+            return AgroalDataSource.from(withDeadlines(configuration.get()), listener);
         } finally {
             NEXT.remove();
         }
+    }
+
+    /** Agroal reads its acquisition timeout for each wait, in the thread that waits. */
+    private static AgroalDataSourceConfiguration withDeadlines(AgroalDataSourceConfiguration all) {
+        var settings = all.connectionPoolConfiguration();
+        Object pool = Proxies.like(settings, (self, method, arguments) -> method.getName().equals("acquisitionTimeout")
+                ? Deadlocks.shorten(settings.acquisitionTimeout())
+                : Proxies.forward(settings, method, arguments));
+        InvocationHandler handler = (self, method, arguments) ->
+                method.getName().equals("connectionPoolConfiguration") ? pool : Proxies.forward(all, method, arguments);
+        return (AgroalDataSourceConfiguration) Proxies.like(all, handler);
     }
 
     /** Whether a connection comes from one of these pools. Proxies around it pass the question on. */
@@ -39,15 +52,16 @@ public final class AgroalBridge {
         return connection.isWrapperFor(Next.class);
     }
 
-    private static XAConnection marked(XAConnection xa) {
+    private static XAConnection marked(XAConnection xa) throws SQLException {
+        var lockTimeout = new LockTimeout(xa);
         InvocationHandler handler = (self, method, arguments) -> {
             Object result = Proxies.forward(xa, method, arguments);
-            return result instanceof Connection connection ? marked(connection) : result;
+            return result instanceof Connection connection ? marked(connection, lockTimeout) : result;
         };
         return (XAConnection) Proxies.of(xa, handler, XAConnection.class);
     }
 
-    private static Connection marked(Connection connection) {
+    private static Connection marked(Connection connection, LockTimeout lockTimeout) {
         var schema = new SchemaReset(connection);
         InvocationHandler handler = (self, method, arguments) -> {
             String name = method.getName();
@@ -56,6 +70,9 @@ public final class AgroalBridge {
             }
             if (name.equals("unwrap") && arguments[0] == SchemaReset.class) {
                 return schema;
+            }
+            if (name.equals("unwrap") && arguments[0] == LockTimeout.class) {
+                return lockTimeout;
             }
             if (name.equals("setSchema") || name.equals("setCatalog")) {
                 schema.beforeChange();

@@ -3,6 +3,7 @@ package dev.triumvir.spring.internal.pools;
 import dev.triumvir.spring.TriumvirProperties;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.jdbc.LockTimeout;
 import dev.triumvir.xa.internal.jdbc.Pings;
 import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
 import dev.triumvir.xa.internal.support.Proxies;
@@ -37,14 +38,16 @@ public final class DataSourcePool implements ResourceNames.Resource {
     private final Triumvir triumvir;
     private final XADataSource source;
     private final TriumvirProperties.Pool settings;
+    private final Deadlocks deadlocks;
     private final Pings pings = new Pings();
     private String name;
     private volatile AgroalDataSource agroal;
 
-    DataSourcePool(Triumvir triumvir, XADataSource source, TriumvirProperties.Pool settings) {
+    DataSourcePool(Triumvir triumvir, XADataSource source, TriumvirProperties.Pool settings, Deadlocks deadlocks) {
         this.triumvir = triumvir;
         this.source = source;
         this.settings = settings;
+        this.deadlocks = deadlocks;
     }
 
     /** Whether a data source only passes its calls to one of these pools. */
@@ -69,9 +72,11 @@ public final class DataSourcePool implements ResourceNames.Resource {
             return;
         }
         AgroalDataSourceConfigurationSupplier configuration = configuration();
-        XADataSource wrapped = ((WrappedDataSource) triumvir.wrap(name, source)).forPool(settings.acquisitionTimeout());
+        XADataSource wrapped = ((WrappedDataSource) triumvir.wrap(name, source))
+                .forPool(settings.acquisitionTimeout(), Deadlocks::shorten);
         try {
             agroal = AgroalBridge.pool(wrapped, configuration, new Warnings(name));
+            deadlocks.databases.add(name);
         } catch (SQLException e) {
             triumvir.remove(name);
             throw new IllegalStateException("Cannot create the pool of " + name, e);
@@ -82,7 +87,7 @@ public final class DataSourcePool implements ResourceNames.Resource {
     public synchronized void withdraw() {
         if (agroal != null) {
             triumvir.remove(name);
-            agroal.close();
+            close();
             agroal = null;
         }
     }
@@ -94,6 +99,7 @@ public final class DataSourcePool implements ResourceNames.Resource {
 
     private synchronized void close() {
         if (agroal != null) {
+            deadlocks.databases.remove(name);
             agroal.close();
         }
     }
@@ -114,7 +120,9 @@ public final class DataSourcePool implements ResourceNames.Resource {
         if (agroal == null) {
             open();
         }
-        return Proxies.forward(agroal, method, arguments);
+        return method.getName().equals("getConnection") && arguments == null
+                ? deadlocks.connect(name, agroal)
+                : Proxies.forward(agroal, method, arguments);
     }
 
     private AgroalDataSourceConfigurationSupplier configuration() {
@@ -132,7 +140,7 @@ public final class DataSourcePool implements ResourceNames.Resource {
                 .reapTimeout(CLOSE_IDLE_AFTER)
                 .validateOnBorrow(true)
                 .connectionValidator(this::isUsable)
-                .exceptionSorter(error -> String.valueOf(error.getSQLState()).startsWith(CONNECTION_EXCEPTION))
+                .exceptionSorter(this::isFatal)
                 .recoveryEnable(false)
                 .transactionIntegration(
                         new NarayanaTransactionIntegration(Narayana.manager(), Narayana.registry(), name))
@@ -141,14 +149,23 @@ public final class DataSourcePool implements ResourceNames.Resource {
         return configuration;
     }
 
+    private boolean isFatal(SQLException error) {
+        deadlocks.failed(error);
+        return String.valueOf(error.getSQLState()).startsWith(CONNECTION_EXCEPTION);
+    }
+
     /** Triumvir closes a connection after a failure, unseen by the pool. The server can have closed an idle one. */
     private boolean isUsable(Connection connection) {
         try {
             Predicate<Duration> isIdleFor = ((ConnectionWrapper) connection).getHandler()::isIdle;
-            return !connection.isClosed()
+            boolean isUsable = !connection.isClosed()
                     && (!isIdleFor.test(PING_AFTER)
                             || pings.succeeds(isIdleFor, () -> connection.isValid(PING_SECONDS)))
                     && connection.unwrap(SchemaReset.class).reset();
+            if (isUsable) {
+                connection.unwrap(LockTimeout.class).set(deadlocks.limit());
+            }
+            return isUsable && !connection.isClosed();
         } catch (SQLException e) {
             return false;
         }

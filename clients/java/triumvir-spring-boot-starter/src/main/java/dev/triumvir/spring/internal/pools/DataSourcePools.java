@@ -15,6 +15,7 @@ public final class DataSourcePools implements XADataSourceWrapper {
     private final TriumvirProperties.Pool settings;
     private final ResourceNames names;
     private final Shutdown shutdown;
+    private final Deadlocks deadlocks;
     private final Wrapped wrapped = new Wrapped();
 
     public DataSourcePools(Triumvir triumvir, TriumvirProperties.Pool settings, ResourceNames names, Shutdown shutdown) {
@@ -22,11 +23,12 @@ public final class DataSourcePools implements XADataSourceWrapper {
         this.settings = settings;
         this.names = names;
         this.shutdown = shutdown;
+        deadlocks = new Deadlocks(triumvir, settings.lockTimeout());
     }
 
     @Override
     public DataSource wrapDataSource(XADataSource source) {
-        DataSourcePool pool = new DataSourcePool(triumvir, source, settings);
+        DataSourcePool pool = new DataSourcePool(triumvir, source, settings, deadlocks);
         wrapped.add(source);
         names.add(pool, source, "db");
         return pool.handle(shutdown);
@@ -35,7 +37,7 @@ public final class DataSourcePools implements XADataSourceWrapper {
     /** {@code database} may override the settings of the pool, or be null. */
     public AgroalDataSource pool(String name, XADataSource source, TriumvirProperties.Database database) {
         DataSourcePool pool =
-                new DataSourcePool(triumvir, source, database == null ? settings : settingsOf(database));
+                new DataSourcePool(triumvir, source, database == null ? settings : settingsOf(database), deadlocks);
         pool.setName(name);
         pool.open();
         return pool.handle(shutdown);
@@ -53,6 +55,7 @@ public final class DataSourcePools implements XADataSourceWrapper {
                 settings.acquisitionTimeout(),
                 settings.maxLifetime(),
                 database.initSql() == null ? settings.initSql() : database.initSql(),
-                settings.leakTimeout());
+                settings.leakTimeout(),
+                settings.lockTimeout());
     }
 }

@@ -52,6 +52,7 @@ public final class Settings {
         atLeast(0, pool.acquisitionTimeout().toMillis(), "pool.acquisition-timeout");
         atLeast(0, pool.maxLifetime().toMillis(), "pool.max-lifetime");
         atLeast(0, pool.leakTimeout().toMillis(), "pool.leak-timeout");
+        atLeast(0, pool.lockTimeout().toMillis(), "pool.lock-timeout");
         atLeast(1, properties.jms().maxConnections(), "jms.max-connections");
         atLeast(1, properties.jms().maxSessions(), "jms.max-sessions");
         properties.datasources().forEach((name, database) -> {

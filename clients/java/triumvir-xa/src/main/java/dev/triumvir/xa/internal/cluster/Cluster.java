@@ -15,6 +15,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** The calls to the cluster, and what their answers mean. */
@@ -23,6 +24,7 @@ public final class Cluster {
     public static final int IDS_MAX = 1000;
 
     private static final String EXPIRED = "TV0004";
+    private static final long TURN_WAIT_MILLIS_MAX = 20_000;
     private static final long SILENCE_POLL_MILLIS = 20;
 
     /**
@@ -228,7 +230,18 @@ public final class Cluster {
         identity.ifPresent(text -> body.put("identity", text));
         body.put("delay_millis", settings.recoveryDelay().toMillis());
         var exchange = new Exchange(replicas, "PUT", "/v1/outside/" + resource, body, null, null);
-        Log.quietly(() -> exchange.offer(settings.commitTimeout()));
+        Log.quietly(() -> exchange.offer(settings.commitTimeout(), 0));
+    }
+
+    /** Waits for a turn at these databases, and returns what ends it. A turn is only advice, so no answer matters. */
+    public Runnable awaitTurn(Collection<String> databases, Duration patience) {
+        String path = "/v1/turns/" + UUID.randomUUID();
+        long millis = Math.min(patience.toMillis(), TURN_WAIT_MILLIS_MAX);
+        Map<String, Object> body = Map.of("participants", databases, "wait_millis", millis);
+        var begin = new Exchange(replicas, "PUT", path, body, null, null);
+        var end = new Exchange(replicas, "DELETE", path, null, null, null);
+        Log.quietly(() -> begin.offer(settings.commitTimeout(), millis));
+        return () -> Log.quietly(() -> end.offer(settings.commitTimeout(), 0));
     }
 
     /** The committed transactions that the resource has not confirmed. */

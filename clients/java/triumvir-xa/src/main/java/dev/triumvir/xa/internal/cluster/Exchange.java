@@ -116,8 +116,8 @@ final class Exchange {
     }
 
     /** Sends the request to one replica, once. No answer and no failure says anything about that replica. */
-    void offer(Duration timeout) throws IOException {
-        int millis = (int) Math.max(1, timeout.toMillis() / SHARES);
+    void offer(Duration timeout, long extraMillis) throws IOException {
+        int millis = (int) Math.max(1, timeout.toMillis() / SHARES + extraMillis);
         Replica replica = replicas.current();
         Access access = replicas.credentials().current();
         HttpConnection connection = replica.borrow(access.tls(), millis);

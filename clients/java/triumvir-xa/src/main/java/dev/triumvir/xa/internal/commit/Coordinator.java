@@ -25,6 +25,7 @@ import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Function;
 import java.util.regex.Pattern;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
@@ -34,6 +35,9 @@ import javax.transaction.xa.Xid;
 public final class Coordinator {
     private static final Pattern NAME = Pattern.compile("[A-Za-z0-9][\\w.-]{0,31}");
     private static final long DRAIN_POLL_MILLIS = 10;
+
+    /** Lets the starter reach the coordinator, which is no API. {@link Triumvir} sets it. */
+    public static volatile Function<Triumvir, Coordinator> of;
 
     public final Settings settings;
     public final Cluster cluster;

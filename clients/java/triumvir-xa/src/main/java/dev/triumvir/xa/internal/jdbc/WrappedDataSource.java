@@ -13,6 +13,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 import java.util.logging.Logger;
 import javax.sql.XAConnection;
 import javax.sql.XADataSource;
@@ -24,17 +26,21 @@ public final class WrappedDataSource implements XADataSource {
     private final XADataSource source;
     private final Standby standby;
     /** Zero means no limit. */
-    private final Duration loginLimit;
+    private final Supplier<Duration> loginLimit;
 
     /** Also starts the recovery of the resource. */
     public static XADataSource register(Coordinator coordinator, String name, XADataSource source) {
         var standby = new Standby();
         Resource resource = coordinator.register(name, null, () -> SqlLink.open(source, standby));
-        return new WrappedDataSource(coordinator, resource, source, standby, Duration.ZERO);
+        return new WrappedDataSource(coordinator, resource, source, standby, () -> Duration.ZERO);
     }
 
     private WrappedDataSource(
-            Coordinator coordinator, Resource resource, XADataSource source, Standby standby, Duration loginLimit) {
+            Coordinator coordinator,
+            Resource resource,
+            XADataSource source,
+            Standby standby,
+            Supplier<Duration> loginLimit) {
         this.coordinator = coordinator;
         this.resource = resource;
         this.source = source;
@@ -47,9 +53,14 @@ public final class WrappedDataSource implements XADataSource {
      * the commit timeout. Zero means no limit.
      */
     public XADataSource forPool(Duration acquisitionTimeout) {
+        return forPool(acquisitionTimeout, UnaryOperator.identity());
+    }
+
+    /** The same with a function that may shorten the limit of each login. */
+    public XADataSource forPool(Duration acquisitionTimeout, UnaryOperator<Duration> shorten) {
         Duration least = acquisitionTimeout.isZero() ? Duration.ZERO : coordinator.settings.commitTimeout();
         Duration limit = acquisitionTimeout.compareTo(least) > 0 ? acquisitionTimeout : least;
-        return new WrappedDataSource(coordinator, resource, source, standby, limit);
+        return new WrappedDataSource(coordinator, resource, source, standby, () -> shorten.apply(limit));
     }
 
     @Override
@@ -57,7 +68,7 @@ public final class WrappedDataSource implements XADataSource {
         if (resource.isRemoved()) {
             throw new SQLException("the data source " + resource.name() + " was removed from Triumvir", "08004");
         }
-        SqlLink link = loginLimit.isZero() ? SqlLink.open(source, standby) : openInTime();
+        SqlLink link = openInTime(loginLimit.get());
         try {
             return WrappedConnection.of(coordinator, resource, link);
         } catch (RuntimeException e) {
@@ -67,7 +78,10 @@ public final class WrappedDataSource implements XADataSource {
     }
 
     /** Nothing can stop a driver's login, so it runs in a thread that may be left behind. */
-    private SqlLink openInTime() throws SQLException {
+    private SqlLink openInTime(Duration limit) throws SQLException {
+        if (limit.isZero()) {
+            return SqlLink.open(source, standby);
+        }
         var link = new CompletableFuture<SqlLink>();
         Worker.spawn("login-" + resource.name(), () -> {
             try {
@@ -80,11 +94,11 @@ public final class WrappedDataSource implements XADataSource {
             }
         });
         try {
-            return link.orTimeout(loginLimit.toNanos(), TimeUnit.NANOSECONDS).join();
+            return link.orTimeout(limit.toNanos(), TimeUnit.NANOSECONDS).join();
         } catch (CompletionException e) {
             if (e.getCause() instanceof TimeoutException) {
                 throw new SQLTransientConnectionException(
-                        resource.name() + " has not answered a login within " + loginLimit.toMillis() + " ms", "08001");
+                        resource.name() + " has not answered a login within " + limit.toMillis() + " ms", "08001");
             }
             throw e.getCause() instanceof SQLException cause ? cause : new SQLException(e.getCause());
         }

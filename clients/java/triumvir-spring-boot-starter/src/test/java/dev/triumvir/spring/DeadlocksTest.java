@@ -1,0 +1,114 @@
+package dev.triumvir.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.PgBouncer;
+import dev.triumvir.xa.TriumvirException;
+import java.util.List;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.jdbc.core.JdbcTemplate;
+
+/** Callers enter two databases in both orders, and retry as an application does. */
+class DeadlocksTest {
+    private static final int ATTEMPTS = 5;
+
+    private final String table = "accounts" + Servers.nextNumber();
+
+    private static Shop.Builder withDefaultLimit() {
+        return Shop.builder().unset("triumvir.pool.lock-timeout");
+    }
+
+    @Test
+    void callersBehindAFullPoolerMakeProgress() throws Exception {
+        Servers.orders().create(table);
+        try (PgBouncer pooler = PgBouncer.start(Servers.orders(), 3);
+                Shop shop = withDefaultLimit()
+                        .set("spring.datasource.url", pooler.url("orders"))
+                        .set("triumvir.datasources.stock.url", pooler.url(table))
+                        .set("triumvir.datasources.stock.username", Servers.orders().user())
+                        .start()) {
+            // At first, the callers wait in their logins. Later, the pools have idle connections.
+            for (int round = 0; round < 2; round++) {
+                transfer(shop, 8, 6, "insert into " + table + " values (1)");
+            }
+            shop.transactions.required(() -> assertThat(lockTimeout(shop)).isEqualTo("5s"));
+            assertThat(lockTimeout(shop)).isEqualTo("0");
+        }
+    }
+
+    @Test
+    void transfersBetweenTwoRowsAllSucceed() throws Exception {
+        try (Shop shop = withDefaultLimit()
+                .set("triumvir.datasources.stock.init-sql", "set innodb_lock_wait_timeout = 50")
+                .start()) {
+            transfer(shop, 24, 2, "update " + table + " set n = n + 1");
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"2s, 0, 50, 2s 2", "2s, 7s, 7, 7s 7", "2s, 2s, 2, 2s 2", "0s, 0, 50, 0 50"})
+    void theLimitReplacesOnlyADefaultAndOnlyInATransaction(String limit, String postgres, int mariaDb, String inside) {
+        try (Shop shop = Shop.builder()
+                .set("triumvir.pool.lock-timeout", limit)
+                .set("triumvir.pool.init-sql", "set lock_timeout = '" + postgres + "'")
+                .set("triumvir.datasources.stock.init-sql", "set innodb_lock_wait_timeout = " + mariaDb)
+                .start()) {
+            Supplier<String> both = () ->
+                    lockTimeout(shop) + " " + shop.stock.queryForObject("select @@innodb_lock_wait_timeout", Long.class);
+            for (int round = 0; round < 2; round++) {
+                assertThat(both.get()).isEqualTo(postgres + " " + mariaDb);
+                shop.transactions.required(() -> assertThat(both.get()).isEqualTo(inside));
+            }
+        }
+    }
+
+    private static String lockTimeout(Shop shop) {
+        return shop.orders.queryForObject("show lock_timeout", String.class);
+    }
+
+    /** No caller goes on to its second database until {@code holders} are in their first, which is a deadlock. */
+    private void transfer(Shop shop, int callers, int holders, String sql) throws Exception {
+        List<JdbcTemplate> both = List.of(shop.orders, shop.stock);
+        both.forEach(it -> it.execute("create table " + table + " as select 0 as n"));
+        var entered = new AtomicInteger();
+        List<FutureTask<Integer>> tasks = IntStream.range(0, callers)
+                .mapToObj(caller -> new FutureTask<>(() -> retry(shop, () -> {
+                    both.get(caller % 2).update(sql);
+                    entered.incrementAndGet();
+                    Await.until("the other callers", () -> entered.get() >= holders);
+                    both.get(1 - caller % 2).update(sql);
+                })))
+                .toList();
+        tasks.forEach(task -> new Thread(task).start());
+        int attempts = 0;
+        for (FutureTask<Integer> task : tasks) {
+            attempts += task.get();
+        }
+
+        assertThat(attempts).isGreaterThan(callers);
+        for (JdbcTemplate database : both) {
+            assertThat(database.queryForObject("select sum(n) from " + table, Integer.class)).isEqualTo(callers);
+            database.execute("drop table " + table);
+        }
+    }
+
+    private static int retry(Shop shop, Runnable work) {
+        for (int attempt = 1; ; attempt++) {
+            try {
+                shop.transactions.required(work);
+                return attempt;
+            } catch (RuntimeException e) {
+                if (attempt == ATTEMPTS || TriumvirException.find(e).filter(TriumvirException::isTransient).isEmpty()) {
+                    throw e;
+                }
+            }
+        }
+    }
+}
