@@ -141,7 +141,7 @@ public final class Attempt {
         try {
             result = Parts.value(value);
         } catch (IllegalArgumentException e) {
-            throw new AttemptFailure.BadResult("the result is no JSON value: " + e.getMessage());
+            throw new AttemptFailure.BadResult("the result is no JSON value: " + e.getMessage(), isCall);
         }
     }
 
@@ -228,7 +228,7 @@ public final class Attempt {
         int bytes = Json.write(value).length;
         if (taken + bytes > DATA_BYTES_MAX) {
             throw new AttemptFailure.BadResult("the result has " + bytes + " bytes, and the saga has room for "
-                    + Math.max(0, DATA_BYTES_MAX - taken) + ": store it elsewhere, and return its id");
+                    + Math.max(0, DATA_BYTES_MAX - taken) + ": store it elsewhere, and return its id", isCall);
         }
         return value;
     }

@@ -28,17 +28,16 @@ record AttemptFailure(Throwable caught) {
     static final class BadResult extends IllegalArgumentException {
         private static final long serialVersionUID = 1;
 
+        /** Whether it belongs to a call, or to a local step that has committed. */
+        final boolean tookEffect;
+
         BadResult(String message) {
-            super(message);
+            this(message, false);
         }
-    }
 
-    /** The cluster has refused the commit request of a call or a local step, which has taken effect. */
-    static final class MalformedReport extends RuntimeException {
-        private static final long serialVersionUID = 1;
-
-        MalformedReport(String message) {
+        BadResult(String message, boolean tookEffect) {
             super(message);
+            this.tookEffect = tookEffect;
         }
     }
 
@@ -97,7 +96,7 @@ record AttemptFailure(Throwable caught) {
             return Map.of("step", Map.of("error", why));
         }
         String traceback = wellFormed(Log.trace(error));
-        if (error instanceof MalformedReport) {
+        if (Failures.anyCause(caught, cause -> cause instanceof BadResult bad && bad.tookEffect)) {
             Object step = run.hasLevel11() ? Map.of("took_effect", reason()) : Released.tookEffectStep(reason());
             return Map.of("step", step, "traceback", traceback);
         }

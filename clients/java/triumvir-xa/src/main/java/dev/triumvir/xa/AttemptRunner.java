@@ -87,7 +87,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
         next.get().ifPresent(claim -> step.put("next", claim));
         Decision decision = triumvir.coordinator().cluster.commit(run.id, List.of(), List.of(), step);
         if (decision.isMalformed()) {
-            throw new AttemptFailure.MalformedReport(decision.message());
+            throw new AttemptFailure.BadResult(decision.message(), true);
         }
         if (decision.outcome() != Outcome.COMMITTED) {
             throw decision.error("", run.id);

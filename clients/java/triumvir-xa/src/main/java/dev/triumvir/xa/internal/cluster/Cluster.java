@@ -135,7 +135,8 @@ public final class Cluster {
                 return Decision.rolledBack("the id is too old, or from before a restore of the cluster", true);
             }
         }
-        if (response.document().is("code", SagaCalls.MALFORMED) && !exchange.isInDoubt()) {
+        boolean isBadResult = response.document().is("reason", "bad-result");
+        if ((isBadResult || response.document().is("code", SagaCalls.MALFORMED)) && !exchange.isInDoubt()) {
             return Decision.malformed(message);
         }
         boolean isDown = response.document().is("code", Exchange.PARTICIPANT_DOWN);
