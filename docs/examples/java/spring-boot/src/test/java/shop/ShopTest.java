@@ -3,7 +3,7 @@ package shop;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import dev.triumvir.junit.LocalCluster;
+import dev.triumvir.junit.TestServer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.beans.factory.annotation.Autowired;
@@ -19,14 +19,14 @@ import org.springframework.test.context.DynamicPropertySource;
     "triumvir.datasources.stock.url=jdbc:h2:mem:stock",
     "triumvir.tls="
 })
-@DirtiesContext // The application ends with its cluster.
+@DirtiesContext // The application ends with its server.
 class ShopTest {
     @RegisterExtension
-    static final LocalCluster cluster = LocalCluster.builder().build();
+    static final TestServer server = TestServer.builder().build();
 
     @DynamicPropertySource
     static void properties(DynamicPropertyRegistry properties) {
-        properties.add("triumvir.replicas", cluster::replicas);
+        properties.add("triumvir.replicas", server::replicas);
     }
 
     @Test

@@ -24,7 +24,7 @@ final class Deployment implements AutoCloseable {
     /** The distance of a replica's HTTP port from its gRPC port, as by default. */
     private static final int HTTP_ABOVE = 100;
     /** With an address after it, the system property that tells triumvir-xa not to send TRIUMVIR_TOKEN_FILE there. */
-    private static final String MARK = "dev.triumvir.junit.replica.";
+    static final String MARK = "dev.triumvir.junit.replica.";
 
     private record Ports(int id, Port grpc, Port http, Port metrics) {}
 

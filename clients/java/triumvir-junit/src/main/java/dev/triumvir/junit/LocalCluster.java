@@ -32,13 +32,10 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  */
 public final class LocalCluster
         implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback, AutoCloseable {
-    private final Plan plan;
-    private Deployment deployment;
-    /** The class or test whose end stops the cluster. Null if {@link #start()} was called by hand. */
-    private String owner;
+    private final Lifetime<Deployment> lifetime;
 
     private LocalCluster(Plan plan) {
-        this.plan = plan;
+        lifetime = new Lifetime<>(() -> Deployment.start(plan), Deployment::close);
     }
 
     /** Returns a builder for one replica, without TLS and without participants. */
@@ -47,21 +44,15 @@ public final class LocalCluster
     }
 
     /** Starts the cluster unless it runs, waits until it is ready, and returns it. */
-    public synchronized LocalCluster start() {
-        if (deployment == null) {
-            deployment = Deployment.start(plan);
-        }
+    public LocalCluster start() {
+        lifetime.enter(null);
         return this;
     }
 
     /** Kills all processes, and deletes their data. */
     @Override
-    public synchronized void close() {
-        if (deployment != null) {
-            deployment.close();
-        }
-        deployment = null;
-        owner = null;
+    public void close() {
+        lifetime.close();
     }
 
     /** Returns the value for {@code triumvir.replicas}: the HTTP addresses, separated by commas. */
@@ -71,12 +62,12 @@ public final class LocalCluster
 
     /** Returns the HTTP address of each replica as {@code HOST:PORT}, in the order of their ids. */
     public List<String> addresses() {
-        return deployment().addresses();
+        return lifetime.running().addresses();
     }
 
     /** Returns the value for {@code triumvir.tls}: the directory with the certificate of the client {@code test}. */
     public Path tls() {
-        return deployment().certificate("client-test");
+        return lifetime.running().certificate("client-test");
     }
 
     /**
@@ -85,7 +76,7 @@ public final class LocalCluster
      * @param client {@code NAME}, or {@code NAME=A+B} for a client that may use only these participants and resources
      */
     public Path issue(String client) {
-        return deployment().issue(client);
+        return lifetime.running().issue(client);
     }
 
     /** Returns the replica with this id. The first is 1. */
@@ -99,22 +90,22 @@ public final class LocalCluster
 
     /** Returns all replicas, in the order of their ids. */
     public List<Node> allReplicas() {
-        return deployment().replicas();
+        return lifetime.running().replicas();
     }
 
     /** Waits until one of the running replicas leads, and returns it. */
     public Node leader() {
-        return deployment().leader();
+        return lifetime.running().leader();
     }
 
     /** Returns the process of a participant that was added with {@link Builder#participant}. */
     public Node participant(String name) {
-        return deployment().participant(name);
+        return lifetime.running().participant(name);
     }
 
     /** Waits until all running replicas are ready, and all running participants are connected to them. */
     public void awaitReady() {
-        deployment().awaitReady();
+        lifetime.running().awaitReady();
     }
 
     /**
@@ -124,47 +115,27 @@ public final class LocalCluster
      * @throws IllegalStateException if its exit status is not 0
      */
     public String run(String... arguments) {
-        return deployment().run(List.of(arguments));
-    }
-
-    private synchronized Deployment deployment() {
-        if (deployment == null) {
-            throw new IllegalStateException("the cluster does not run: add @RegisterExtension, or call start()");
-        }
-        return deployment;
+        return lifetime.running().run(List.of(arguments));
     }
 
     @Override
     public void beforeAll(ExtensionContext context) {
-        enter(context);
+        lifetime.enter(context.getUniqueId());
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
-        enter(context);
+        lifetime.enter(context.getUniqueId());
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        leave(context);
+        lifetime.leave(context.getUniqueId());
     }
 
     @Override
     public void afterAll(ExtensionContext context) {
-        leave(context);
-    }
-
-    private synchronized void enter(ExtensionContext context) {
-        if (deployment == null) {
-            deployment = Deployment.start(plan);
-            owner = context.getUniqueId();
-        }
-    }
-
-    private synchronized void leave(ExtensionContext context) {
-        if (context.getUniqueId().equals(owner)) {
-            close();
-        }
+        lifetime.leave(context.getUniqueId());
     }
 
     /** Describes a cluster. */

@@ -1,2 +1,2 @@
-/** A JUnit extension that runs a Triumvir cluster on this machine. See {@link dev.triumvir.junit.LocalCluster}. */
+/** JUnit extensions: {@link dev.triumvir.junit.TestServer} and {@link dev.triumvir.junit.LocalCluster}. */
 package dev.triumvir.junit;

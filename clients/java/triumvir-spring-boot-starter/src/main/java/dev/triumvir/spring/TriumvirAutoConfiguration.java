@@ -2,7 +2,7 @@ package dev.triumvir.spring;
 
 import dev.triumvir.spring.internal.guard.EnlistmentCheck;
 import dev.triumvir.spring.internal.guard.Sources;
-import dev.triumvir.spring.internal.observe.HealthReport;
+import dev.triumvir.spring.internal.observe.HealthRegistrar;
 import dev.triumvir.spring.internal.observe.TraceParent;
 import dev.triumvir.spring.internal.observe.TriumvirMetrics;
 import dev.triumvir.spring.internal.pools.ResourceNames;
@@ -49,7 +49,7 @@ import org.springframework.util.function.SingletonSupplier;
         })
 @ConditionalOnBooleanProperty(name = "spring.jta.enabled", matchIfMissing = true)
 @EnableConfigurationProperties(TriumvirProperties.class)
-@Import({JdbcConfiguration.class, JmsConfiguration.class, JpaConfiguration.class, HealthReport.Registrar.class})
+@Import({JdbcConfiguration.class, JmsConfiguration.class, JpaConfiguration.class, HealthRegistrar.class})
 public final class TriumvirAutoConfiguration {
     TriumvirAutoConfiguration() {}
 
@@ -91,8 +91,10 @@ public final class TriumvirAutoConfiguration {
     @Bean
     @Primary
     @ConditionalOnMissingBean(name = "transactionManager")
-    JtaTransactionManager transactionManager(ListableBeanFactory beans) {
-        JtaTransactionManager manager = new TriumvirTransactionManager();
+    JtaTransactionManager transactionManager(ListableBeanFactory beans, TriumvirProperties properties) {
+        JtaTransactionManager manager = SavepointsTransactionManager.isWanted(properties.replicas())
+                ? new SavepointsTransactionManager(() -> beans.getBean(Triumvir.class))
+                : new TriumvirTransactionManager();
         BootVersions.customize(manager, beans);
         return manager;
     }

@@ -60,8 +60,8 @@ class DeadlocksTest {
                 .set("triumvir.pool.init-sql", "set lock_timeout = '" + postgres + "'")
                 .set("triumvir.datasources.stock.init-sql", "set innodb_lock_wait_timeout = " + mariaDb)
                 .start()) {
-            Supplier<String> both = () ->
-                    lockTimeout(shop) + " " + shop.stock.queryForObject("select @@innodb_lock_wait_timeout", Long.class);
+            Supplier<String> both = () -> lockTimeout(shop) + " "
+                    + shop.stock.queryForObject("select @@innodb_lock_wait_timeout", Long.class);
             for (int round = 0; round < 2; round++) {
                 assertThat(both.get()).isEqualTo(postgres + " " + mariaDb);
                 shop.transactions.required(() -> assertThat(both.get()).isEqualTo(inside));

@@ -29,7 +29,7 @@ final class Shop implements AutoCloseable {
         CLASSIC("activemq.autoconfigure", "autoconfigure.jms.activemq", "ActiveMQAutoConfiguration"),
         ARTEMIS("artemis.autoconfigure", "autoconfigure.jms.artemis", "ArtemisAutoConfiguration");
 
-        private final String classes;
+        final String classes;
 
         Library(String inBoot4, String inBoot3, String name) {
             classes = "org.springframework.boot.%s.%3$s,org.springframework.boot.%s.%3$s"
@@ -94,7 +94,7 @@ final class Shop implements AutoCloseable {
     }
 
     static final class Builder {
-        private final Map<String, Object> settings = new HashMap<>();
+        final Map<String, Object> settings = new HashMap<>();
         private final List<Class<?>> sources = new ArrayList<>(List.of(Application.class));
         private final List<Library> unused = new ArrayList<>(List.of(Library.values()));
         private ClassLoader loader = Shop.class.getClassLoader();

@@ -32,7 +32,9 @@ final class LocalStep {
         this.run = run;
         local = run.claimed.object("local");
         Coordinator coordinator = runner.triumvir().coordinator();
-        table = markers.of(run.claimed, () -> coordinator.sagaCalls.markers(run.hasLevel11()));
+        table = coordinator.outerTransaction().isPresent()
+                ? markers.inMemory(run.claimed.text("key"))
+                : markers.of(run.claimed, () -> coordinator.sagaCalls.markers(run.hasLevel11()));
     }
 
     /** Returns the report that the database has committed, by this attempt or another one, or throws the failure. */

@@ -233,6 +233,9 @@ public final class Triumvir implements AutoCloseable {
     /** Empty only if the thread has no transaction. It throws for one that cannot commit any more. */
     Optional<Transaction> findCurrent() {
         checkEnlister();
+        if (coordinator.outerTransaction().filter(outer -> outer.isCurrent.getAsBoolean()).isPresent()) {
+            return Optional.empty();
+        }
         var probe = new Front.Probe(coordinator);
         try {
             if (enlister.enlist(probe) && probe.transaction() != null) {

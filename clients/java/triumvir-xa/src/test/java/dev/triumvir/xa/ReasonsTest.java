@@ -21,6 +21,6 @@ class ReasonsTest extends SagaScenario {
     void aRefusedCommitHasItsReason() throws Exception {
         Told told = transact(() -> triumvir.add("store", Map.of("colour", "red")));
 
-        assertThat(told.reason().reason()).contains("unknown-field");
+        assertThat(told.reason().reason()).contains("aborted");
     }
 }

@@ -40,7 +40,12 @@ public final class Child {
     public static Child start(List<String> command, Path log, String lastSignal) {
         var guarded = new ArrayList<>(List.of("sh", "-c", GUARD, lastSignal));
         guarded.addAll(command);
-        var builder = builder(guarded, log.getParent()).redirectErrorStream(true);
+        return startUnguarded(guarded, log);
+    }
+
+    /** Starts a command that ends by itself when its standard input ends. */
+    public static Child startUnguarded(List<String> command, Path log) {
+        var builder = builder(command, log.getParent()).redirectErrorStream(true);
         try {
             return new Child(
                     builder.redirectOutput(Redirect.appendTo(log.toFile())).start(), log);

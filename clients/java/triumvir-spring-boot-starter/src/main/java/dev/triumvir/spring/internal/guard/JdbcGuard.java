@@ -75,7 +75,9 @@ public final class JdbcGuard {
 
     /** The connection in a guard, as it was before. Any other object is returned as it is. */
     static Object release(Object object) throws SQLException {
-        return object instanceof Connection && GuardProxies.handlerOf(object) instanceof Part part ? part.release() : object;
+        return object instanceof Connection && GuardProxies.handlerOf(object) instanceof Part part
+                ? part.release()
+                : object;
     }
 
     /** Spring's proxies are not asked, because that would make a lazy one choose its data source. */

@@ -18,7 +18,8 @@ public final class DataSourcePools implements XADataSourceWrapper {
     private final Deadlocks deadlocks;
     private final Wrapped wrapped = new Wrapped();
 
-    public DataSourcePools(Triumvir triumvir, TriumvirProperties.Pool settings, ResourceNames names, Shutdown shutdown) {
+    public DataSourcePools(
+            Triumvir triumvir, TriumvirProperties.Pool settings, ResourceNames names, Shutdown shutdown) {
         this.triumvir = triumvir;
         this.settings = settings;
         this.names = names;

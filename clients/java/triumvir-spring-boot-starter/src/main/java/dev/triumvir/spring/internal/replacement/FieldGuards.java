@@ -41,7 +41,8 @@ public final class FieldGuards implements HeldSources {
         outsiders.stream().filter(it -> !sources.isUnit(it)).forEach(it -> substitutes.put(it, guard(it)));
         Predicate<Object> isBorder = it -> sources.isBean(it) || sources.needsNoGuard(it);
         List<Object> found = new ArrayList<>(sources.isUnit(root) ? List.of(root) : List.of());
-        found.addAll(Holdings.find(root, it -> substitutes.containsKey(it) || sources.isUnit(it) || isPart(it), isBorder));
+        Predicate<Object> isWanted = it -> substitutes.containsKey(it) || sources.isUnit(it) || isPart(it);
+        found.addAll(Holdings.find(root, isWanted, isBorder));
 
         List<Object> open = new ArrayList<>();
         List<Object> covered = new ArrayList<>(found);
@@ -78,7 +79,8 @@ public final class FieldGuards implements HeldSources {
         IdentityHashMap<Object, Object> substitutes = new IdentityHashMap<>();
         ClassLoader loader = Guard.class.getClassLoader();
         // It does not equal the source, or else Spring would give both the same connection.
-        substitutes.put(source, Proxies.create(loader, source, guarding(source), kind(source).type(), Guard.Mark.class));
+        Object guard = Proxies.create(loader, source, guarding(source), kind(source).type(), Guard.Mark.class);
+        substitutes.put(source, guard);
         return Replacement.apply(Holdings.target(template), substitutes, isBorder).isEmpty();
     }
 

@@ -17,6 +17,7 @@ import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
 import dev.triumvir.xa.internal.support.Worker;
+import java.sql.SQLException;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -25,6 +26,7 @@ import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 import java.util.regex.Pattern;
 import javax.transaction.xa.XAException;
@@ -58,6 +60,9 @@ public final class Coordinator {
     private final Map<String, Transaction> open = new ConcurrentHashMap<>();
 
     private final List<Resource> resources = new CopyOnWriteArrayList<>();
+    /** Null except in tests whose fixture has turned savepoints on. */
+    private volatile OuterTransaction outerTransaction;
+
     private volatile boolean isDraining;
     private volatile boolean isClosed;
 
@@ -184,6 +189,23 @@ public final class Coordinator {
         return global == null ? "" : new String(global, ISO_8859_1);
     }
 
+    public Optional<OuterTransaction> outerTransaction() {
+        return Optional.ofNullable(outerTransaction);
+    }
+
+    /** Rolls back what a test has done. From the first call on, no database commits, also between two tests. */
+    public void restartOuterTransaction(BooleanSupplier isCurrent) throws SQLException {
+        OuterTransaction test = outerTransaction().orElseGet(() -> new OuterTransaction(isCurrent));
+        outerTransaction = test;
+        test.enter();
+        try {
+            resources.forEach(resource -> resource.pooled().all().forEach(Runnable::run));
+            test.rollBack();
+        } finally {
+            test.leave();
+        }
+    }
+
     public Status status() {
         return new Status(
                 ids.trouble(),
@@ -233,6 +255,7 @@ public final class Coordinator {
         confirmations.worker().awaitEnd(deadline);
         resources.forEach(resource -> resource.worker().awaitEnd(deadline));
         ids.worker().awaitEnd(deadline);
+        outerTransaction().ifPresent(OuterTransaction::rollBack);
         timers.close();
         cluster.close();
     }

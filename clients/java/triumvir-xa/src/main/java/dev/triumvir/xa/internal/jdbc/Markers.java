@@ -17,6 +17,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
@@ -36,6 +37,7 @@ public final class Markers {
 
     private final DataSource pool;
     private final String kind;
+    private final Map<String, Marker> ofTests = new ConcurrentHashMap<>();
     private final AtomicLong nextSweep = new AtomicLong(System.nanoTime());
     /** Null until it is found. Its name has the schema, because a step may choose another one for its connection. */
     private volatile MarkerSql table;
@@ -53,7 +55,7 @@ public final class Markers {
             known = alone(connection -> findOrCreate(connection, all));
             table = known;
         }
-        return new Step(known, claimed);
+        return new InTable(known, claimed);
     }
 
     private static MarkerSql findOrCreate(Connection connection, Json templates) throws SQLException {
@@ -108,16 +110,55 @@ public final class Markers {
     }
 
     /** What one attempt does with the table. */
-    public final class Step {
+    public interface Step {
+        /** Makes the pool enlist its connection in the thread's transaction. */
+        void enter() throws SQLException;
+
+        /** The last statement of the branch on this connection. */
+        void insert(Link link, Marker marker) throws SQLException;
+
+        /** Returns only a marker that would survive a failover. Call it outside a transaction. */
+        Optional<Marker> read() throws SQLException;
+
+        /** Deletes the expired markers in the background, unless that was done lately. */
+        void sweepIfDue();
+    }
+
+    /** The markers of a test with an outer transaction, in which nothing can be durable. */
+    public Step inMemory(String key) {
+        return new Step() {
+            @Override
+            public void enter() throws SQLException {
+                pool.getConnection().close();
+            }
+
+            @Override
+            public void insert(Link link, Marker marker) throws SQLException {
+                if (ofTests.putIfAbsent(key, marker) != null) {
+                    throw new SQLException("another attempt has been faster");
+                }
+            }
+
+            @Override
+            public Optional<Marker> read() {
+                return Optional.ofNullable(ofTests.get(key));
+            }
+
+            @Override
+            public void sweepIfDue() {}
+        };
+    }
+
+    private final class InTable implements Step {
         private final MarkerSql known;
         private final Json claimed;
 
-        private Step(MarkerSql known, Json claimed) {
+        InTable(MarkerSql known, Json claimed) {
             this.known = known;
             this.claimed = claimed;
         }
 
-        /** Makes the pool enlist its connection in the thread's transaction. */
+        @Override
         public void enter() throws SQLException {
             try (Connection connection = pool.getConnection();
                     Statement statement = connection.createStatement()) {
@@ -129,7 +170,7 @@ public final class Markers {
             }
         }
 
-        /** The last statement of the branch on this connection. */
+        @Override
         public void insert(Link link, Marker marker) throws SQLException {
             Map<String, Object> values = Map.of(
                     "id", claimed.text("key"),
@@ -152,7 +193,7 @@ public final class Markers {
             }
         }
 
-        /** Returns only a marker that would survive a failover. Call it outside a transaction. */
+        @Override
         public Optional<Marker> read() throws SQLException {
             Work<Optional<Marker>> read = connection -> {
                 if (select(connection).isEmpty()) {
@@ -199,7 +240,7 @@ public final class Markers {
             }
         }
 
-        /** Deletes the expired markers in the background, unless that was done lately. */
+        @Override
         public void sweepIfDue() {
             long now = System.nanoTime();
             long due = nextSweep.get();

@@ -37,6 +37,16 @@ public class SqlLink implements Link {
         site = info.site();
     }
 
+    /** Stands in for another link, and asks its server nothing. */
+    SqlLink(XAConnection xa, Connection handle, SqlLink real, Guard guard) throws SQLException {
+        this.xa = xa;
+        this.handle = handle;
+        this.guard = guard;
+        driver = xa.getXAResource();
+        info = real.info;
+        site = real.site;
+    }
+
     static SqlLink open(XADataSource source, Standby standby) throws SQLException {
         XAConnection xa = source.getXAConnection();
         try {

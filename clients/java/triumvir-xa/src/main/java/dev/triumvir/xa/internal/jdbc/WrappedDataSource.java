@@ -2,6 +2,7 @@ package dev.triumvir.xa.internal.jdbc;
 
 import dev.triumvir.xa.Triumvir;
 import dev.triumvir.xa.internal.commit.Coordinator;
+import dev.triumvir.xa.internal.commit.OuterTransaction;
 import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Worker;
 import java.io.PrintWriter;
@@ -68,7 +69,10 @@ public final class WrappedDataSource implements XADataSource {
         if (resource.isRemoved()) {
             throw new SQLException("the data source " + resource.name() + " was removed from Triumvir", "08004");
         }
-        SqlLink link = openInTime(loginLimit.get());
+        OuterTransaction outer = coordinator.outerTransaction().orElse(null);
+        SqlLink link = outer == null
+                ? openInTime(loginLimit.get())
+                : Savepoints.open(outer, resource, () -> openInTime(loginLimit.get()));
         try {
             return WrappedConnection.of(coordinator, resource, link);
         } catch (RuntimeException e) {

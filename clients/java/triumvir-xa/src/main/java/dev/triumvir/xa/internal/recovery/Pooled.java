@@ -39,7 +39,7 @@ public final class Pooled {
                 : isSameServer && one.site().isPrimary() && one.openedNanos() - scan.beganNanos() < 0;
     }
 
-    List<Runnable> all() {
+    public List<Runnable> all() {
         return open.values().stream().map(Entry::retire).toList();
     }
 }
