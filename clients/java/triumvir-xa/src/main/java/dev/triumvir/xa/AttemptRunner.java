@@ -90,7 +90,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             throw new AttemptFailure.BadResult(decision.message(), true);
         }
         if (decision.outcome() != Outcome.COMMITTED) {
-            throw decision.error("", run.id);
+            throw decision.error(decision.outcome(), "", run.id);
         }
         return decision.next();
     }

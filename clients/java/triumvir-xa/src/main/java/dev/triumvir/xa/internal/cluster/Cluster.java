@@ -40,8 +40,8 @@ public final class Cluster {
         }
 
         /** The error for a transaction that is not known to be committed. Its message begins with the prefix. */
-        public TriumvirException error(String prefix, String id) {
-            return new TriumvirException(prefix + message, id, outcome, isTransient, null, reason);
+        public TriumvirException error(Outcome told, String prefix, String id) {
+            return new TriumvirException(prefix + message, id, told, isTransient, null, reason);
         }
 
         static Decision committed(Json next) {

@@ -463,11 +463,12 @@ public final class Transaction {
         boolean isOnlyForSagas = !isStep && branches.isEmpty() && parts.all().isEmpty();
         Decision decision = coordinator.cluster.commit(id, resources, parts.all(), isOnlyForSagas ? Map.of() : step);
         if (decision.outcome() == Outcome.UNKNOWN) {
-            throw decision.error("the outcome is unknown, and recovery will finish the branches: ", id);
+            throw decision.error(
+                    Outcome.UNKNOWN, "the outcome is unknown, and recovery will finish the branches: ", id);
         }
         if (decision.outcome() != Outcome.COMMITTED) {
             new Ending(coordinator, branches, Branch::rollback).inTurn();
-            throw decision.error("rolled back: ", id);
+            throw decision.error(Outcome.ROLLED_BACK, "rolled back: ", id);
         }
         new Ending(coordinator, branches, Branch::commit).inTurn();
         for (Branch branch : branches) {
