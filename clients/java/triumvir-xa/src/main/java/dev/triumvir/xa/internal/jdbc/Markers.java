@@ -97,8 +97,9 @@ public final class Markers {
             throws SQLException {
         try (PreparedStatement statement = sql.prepare(connection, name, values)) {
             statement.setQueryTimeout(TIMEOUT_SECONDS);
-            ResultSet row = statement.executeQuery();
-            return row.next() ? Optional.of(row.getString(1)) : Optional.empty();
+            try (ResultSet row = statement.executeQuery()) {
+                return row.next() ? Optional.of(row.getString(1)) : Optional.empty();
+            }
         }
     }
 
