@@ -21,6 +21,9 @@ use crate::process_group::ProcessGroup;
 /// How long a server may take to start.
 const START_MAX: Duration = Duration::from_secs(300);
 
+/// The arguments with which `sh` runs database.sh. The demo has no checkout, so they contain its text.
+pub(crate) const SCRIPT: [&str; 4] = ["-c", include_str!("database.sh"), "database.sh", "--light"];
+
 /// An operation on a database server failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseServerError {
@@ -257,6 +260,14 @@ impl DatabaseServer {
     fn log_tail(&self) -> String {
         crate::log::tail(&self.log(), 0)
     }
+}
+
+/// The path of a program that belongs to this kind of database server, if it is installed.
+pub(crate) fn find(kind: &str, name: &str) -> io::Result<Option<PathBuf>> {
+    let mut script = std::process::Command::new("sh");
+    let output = script.args(SCRIPT).args(["find", kind, name]).output()?;
+    let path = String::from_utf8_lossy(&output.stdout);
+    Ok(path.lines().next().map(PathBuf::from))
 }
 
 /// The first of these programs that exists. A name without a folder is searched in `PATH`.

@@ -1,26 +1,14 @@
 //! MariaDB or MySQL servers for tests. Each has its own temporary folder and port, and ends when it is dropped.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use nix::sys::signal::Signal;
 use tokio::process::Command;
 
 use crate::DatabaseServerError;
-use crate::database_server::{DatabaseServer, run};
-
-/// Settings that keep the server small and fast. Without forced writes, a killed server still keeps
-/// everything that it has written; only a crash of the machine would lose data.
-const SETTINGS: [&str; 2] = [
-    "--innodb-buffer-pool-size=16M",
-    "--innodb-flush-method=nosync",
-];
-
-/// MariaDB needs this option for small log files.
-const LOG: &str = "--innodb-log-file-size=4M";
-/// Without this option, MySQL refuses to run as root.
-const ALSO_ROOT: &str = "--user=root";
+use crate::database_server::{DatabaseServer, SCRIPT, find, run};
 
 /// This variable names the folder with the programs of MySQL, if the tests are to use it in place of MariaDB.
 const MYSQL: &str = "TRIUMVIR_TEST_MYSQL";
@@ -30,6 +18,7 @@ const MYSQL: &str = "TRIUMVIR_TEST_MYSQL";
 pub struct Mariadb {
     server: DatabaseServer,
     settings: Vec<String>,
+    client: PathBuf,
 }
 
 impl Mariadb {
@@ -43,20 +32,11 @@ impl Mariadb {
         let mut server = Self {
             server: DatabaseServer::new("mysql")?,
             settings: settings.iter().map(ToString::to_string).collect(),
+            client: program(either("mariadb", "mysql"))?,
         };
-        let mut install = if is_mysql() {
-            let mut install = server.program("mysqld")?;
-            install.args(["--no-defaults", ALSO_ROOT, "--initialize-insecure"]);
-            install
-        } else {
-            let mut install = server.program("mariadb-install-db")?;
-            install.args(["--no-defaults", "--skip-test-db"]);
-            install.arg(LOG);
-            install.arg("--auth-root-authentication-method=normal");
-            install
-        };
-        install.args([server.data(), server.temporary()]);
-        crate::template::create(&server.server.data(), install.args(SETTINGS)).await?;
+        let install = program(either("mariadb-install-db", "mysqld"))?;
+        let mut create = server.script("create", &install);
+        crate::template::create(&server.server.data(), &install, &mut create).await?;
         server.restart().await?;
         Ok(server)
     }
@@ -68,17 +48,10 @@ impl Mariadb {
     ///
     /// The server does not start.
     pub async fn restart(&mut self) -> Result<(), DatabaseServerError> {
-        let port = format!("--port={}", self.address().port());
-        let (program, own) = match is_mysql() {
-            true => ("mysqld", &[ALSO_ROOT, "--mysqlx=OFF"][..]),
-            false => ("mariadbd", &[LOG][..]),
-        };
-        let mut server = self.program(program)?;
-        server.arg("--no-defaults").args(own).args(SETTINGS);
-        server.args([self.data(), self.temporary()]);
-        server.args(["--bind-address=127.0.0.1", "--socket=socket", &port]);
-        server.args(plugins()).args(&self.settings);
-        let ready = self.client("select 1")?;
+        let mut server = self.script("run", &program(either("mariadbd", "mysqld"))?);
+        server.arg(self.address().port().to_string());
+        server.args(&self.settings);
+        let ready = self.client("select 1");
         // A killed server may hold its files a moment longer.
         self.server.start(server, ready, "Unable to lock").await
     }
@@ -101,7 +74,7 @@ impl Mariadb {
     ///
     /// A statement failed.
     pub async fn sql(&self, statements: &str) -> Result<String, DatabaseServerError> {
-        let output = run(&mut self.client(statements)?).await?;
+        let output = run(&mut self.client(statements)).await?;
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
@@ -151,13 +124,13 @@ impl Mariadb {
     }
 
     /// The command-line client with these statements.
-    fn client(&self, statements: &str) -> Result<Command, DatabaseServerError> {
-        let mut client = self.program(if is_mysql() { "mysql" } else { "mariadb" })?;
+    fn client(&self, statements: &str) -> Command {
+        let mut client = self.command(&self.client);
         client.args(["--no-defaults", "--user=root", "--host=127.0.0.1"]);
         client.args(["--batch", "--skip-column-names"]);
         client.arg(format!("--port={}", self.address().port()));
         client.args(["--execute", statements]).stdin(Stdio::null());
-        Ok(client)
+        client
     }
 
     /// The path of a program that belongs to the server.
@@ -166,35 +139,25 @@ impl Mariadb {
     ///
     /// It is not installed.
     pub fn program_path(&self, name: &str) -> Result<PathBuf, DatabaseServerError> {
-        let path = std::env::var_os(MYSQL).or_else(|| std::env::var_os("PATH"));
-        let mut folders: Vec<PathBuf> = std::env::split_paths(&path.unwrap_or_default()).collect();
-        // Debian installs the server here, which is not in the path of every user.
-        folders.push("/usr/sbin".into());
-        let program = folders.into_iter().map(|folder| folder.join(name));
-        let program = program.into_iter().find(|program| program.exists());
-        program.ok_or(DatabaseServerError::NotInstalled {
-            server: "MariaDB",
-            package: "mariadb-server-core mariadb-client-core",
-        })
+        program(name)
     }
 
-    fn program(&self, name: &str) -> Result<Command, DatabaseServerError> {
-        let program = self.program_path(name)?;
-        Ok(match is_mysql() {
+    /// An action of the script, which will run `program`.
+    fn script(&self, action: &str, program: &Path) -> Command {
+        let mut script = self.command(Path::new("sh"));
+        let kind = either("mariadb", "mysql");
+        script.args(SCRIPT).args([action, kind, "."]);
+        // If the server's user cannot read the program, the script must not take another version.
+        script.env("TRIUMVIR_TEST_MARIADB", program.parent().unwrap_or(program));
+        script
+    }
+
+    fn command(&self, program: &Path) -> Command {
+        match is_mysql() {
             // Perhaps only this process's user may read the programs.
-            true => self.server.own_command(&program),
-            false => self.server.command(&program),
-        })
-    }
-
-    /// The option with the data folder.
-    fn data(&self) -> String {
-        format!("--datadir={}", self.server.data().display())
-    }
-
-    /// The option with the folder for temporary files. A server removes those of other servers there.
-    fn temporary(&self) -> String {
-        format!("--tmpdir={}", self.server.folder().display())
+            true => self.server.own_command(program),
+            false => self.server.command(program),
+        }
     }
 }
 
@@ -204,9 +167,13 @@ pub fn is_mysql() -> bool {
     std::env::var_os(MYSQL).is_some()
 }
 
-/// The option for the plugins beside MySQL's programs. conda-forge's build of 8.0.30 looks for them elsewhere.
-fn plugins() -> Option<String> {
-    let directory = std::path::Path::new(&std::env::var_os(MYSQL)?).join("../lib/plugin");
-    let directory = directory.canonicalize().ok()?;
-    Some(format!("--plugin-dir={}", directory.display()))
+fn either(mariadb: &'static str, mysql: &'static str) -> &'static str {
+    if is_mysql() { mysql } else { mariadb }
+}
+
+fn program(name: &str) -> Result<PathBuf, DatabaseServerError> {
+    find(either("mariadb", "mysql"), name)?.ok_or(DatabaseServerError::NotInstalled {
+        server: "MariaDB",
+        package: "mariadb-server-core mariadb-client-core",
+    })
 }

@@ -2,20 +2,14 @@
 //! dropped. It can be killed, paused, and replicated to a standby.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use nix::sys::signal::Signal;
 use tokio::process::Command;
 
 use crate::DatabaseServerError;
-use crate::database_server::{DatabaseServer, run};
-
-/// The folder with the programs of another version.
-const PROGRAMS: &str = "TRIUMVIR_TEST_POSTGRES";
-
-/// Debian's folder for the server's programs. It has one subfolder per version.
-const DEBIAN: &str = "/usr/lib/postgresql";
+use crate::database_server::{DatabaseServer, SCRIPT, find, run};
 
 /// A PostgreSQL server. After it was killed it can be started again.
 #[derive(Debug)]
@@ -33,13 +27,9 @@ impl Postgres {
     /// See [`DatabaseServerError`].
     pub async fn start(settings: &[(&str, &str)]) -> Result<Self, DatabaseServerError> {
         let mut server = Self::new()?;
-        let data = server.data();
-        let mut initdb = server.program("initdb");
-        initdb.args(["--auth", "trust", "--username", "postgres", "--no-sync"]);
-        crate::template::create(&data, initdb.arg("--pgdata").arg(&data)).await?;
+        let initdb = server.program_path("initdb");
+        crate::template::create(&server.data(), &initdb, &mut server.script("create")).await?;
         server.configure(&[("max_prepared_transactions", "100")])?;
-        // A killed server would leave its segments in /dev/shm.
-        server.configure(&[("dynamic_shared_memory_type", "mmap")])?;
         server.configure(settings)?;
         server.restart().await?;
         Ok(server)
@@ -51,9 +41,11 @@ impl Postgres {
             server: "PostgreSQL",
             package: "postgresql",
         };
+        let mut programs = find("postgres", "initdb")?.ok_or(missing)?;
+        programs.pop();
         Ok(Self {
             server: DatabaseServer::new("postgres")?,
-            programs: programs().ok_or(missing)?,
+            programs,
         })
     }
 
@@ -89,13 +81,9 @@ impl Postgres {
     /// The server does not start.
     pub async fn restart(&mut self) -> Result<(), DatabaseServerError> {
         let port = self.address().port().to_string();
-        let mut server = self.program("postgres");
-        server.arg("-D").arg(self.data()).args(["-p", &port]);
-        server.args(["-c", "listen_addresses=127.0.0.1"]);
-        let sockets = self.server.folder().display();
-        server.arg("-c");
-        server.arg(format!("unix_socket_directories={sockets}"));
-        let mut ready = self.program("pg_isready");
+        let mut server = self.script("run");
+        server.args([&port, "-k"]).arg(self.server.folder());
+        let mut ready = self.server.command(&self.program_path("pg_isready"));
         ready.args(["--host", "127.0.0.1", "--quiet", "--port", &port]);
         // Processes of a killed server may hold its shared memory a moment longer.
         self.server
@@ -206,10 +194,9 @@ impl Postgres {
     /// The standby could not be created.
     pub async fn standby(&self) -> Result<Self, DatabaseServerError> {
         let mut standby = Self::new()?;
-        let mut backup = standby.program("pg_basebackup");
-        backup.args(["--write-recovery-conf", "--checkpoint", "fast", "--no-sync"]);
-        backup.args(["--dbname", &self.url("postgres")]);
-        run(backup.arg("--pgdata").arg(standby.data())).await?;
+        let port = self.address().port().to_string();
+        let mut copy = standby.script("copy");
+        run(copy.args([&port, "--write-recovery-conf"])).await?;
         standby.restart().await?;
         Ok(standby)
     }
@@ -231,8 +218,10 @@ impl Postgres {
         self.programs.join(name)
     }
 
-    fn program(&self, name: &str) -> Command {
-        self.server.command(&self.program_path(name))
+    fn script(&self, action: &str) -> Command {
+        let mut script = self.server.command(Path::new("sh"));
+        script.args(SCRIPT).args([action, "postgres", "."]);
+        script
     }
 
     fn data(&self) -> PathBuf {
@@ -288,28 +277,4 @@ impl Psql {
         let output = run(psql.stdin(Stdio::null())).await?;
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
-}
-
-/// The folder with the server's programs: the one in [`PROGRAMS`], or that of the newest version in Debian's folder, else
-/// from `PATH`.
-fn programs() -> Option<PathBuf> {
-    if let Some(folder) = std::env::var_os(PROGRAMS) {
-        return Some(folder.into());
-    }
-    let versions = std::fs::read_dir(DEBIAN).into_iter().flatten().flatten();
-    let mut versions: Vec<_> = versions
-        .filter_map(|entry| {
-            let version: u32 = entry.file_name().to_str()?.parse().ok()?;
-            Some((version, entry.path().join("bin")))
-        })
-        .collect();
-    versions.sort();
-    let on_path = std::env::var_os("PATH");
-    let on_path = on_path
-        .iter()
-        .flat_map(|path| std::env::split_paths(path).collect::<Vec<_>>());
-    let newest = versions.into_iter().rev().map(|(_, folder)| folder);
-    newest
-        .chain(on_path)
-        .find(|folder| folder.join("initdb").exists() && folder.join("postgres").exists())
 }

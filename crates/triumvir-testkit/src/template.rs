@@ -13,9 +13,13 @@ use crate::database_server::run;
 /// This variable names a directory that the tests of one run share. Without it, nothing is copied.
 const TEMPLATES: &str = "TRIUMVIR_TEST_TEMPLATES";
 
-/// Creates the directory `data` with `create`, or copies what the same program created for another test.
-pub(crate) async fn create(data: &Path, create: &mut Command) -> Result<(), DatabaseServerError> {
-    let Some(template) = take(create) else {
+/// Creates the directory `data` with `create`, or copies what the same `program` created for another test.
+pub(crate) async fn create(
+    data: &Path,
+    program: &Path,
+    create: &mut Command,
+) -> Result<(), DatabaseServerError> {
+    let Some(template) = take(program) else {
         return run(create).await.map(drop);
     };
     if template.exists() {
@@ -33,10 +37,10 @@ pub(crate) async fn create(data: &Path, create: &mut Command) -> Result<(), Data
 
 /// The path of the program's template. A process gets it only once: a copy has the server id of its original, and
 /// the servers of one test must differ.
-fn take(create: &Command) -> Option<PathBuf> {
+fn take(program: &Path) -> Option<PathBuf> {
     static TAKEN: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
     let templates = PathBuf::from(std::env::var_os(TEMPLATES)?);
-    let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(create.as_std().get_program());
+    let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(program);
     let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
     taken.insert(name).then(|| templates.join(name.to_string()))
 }
