@@ -23,7 +23,10 @@ from functools import cached_property
 from pathlib import Path
 from statistics import median
 
-from servers import HERE, Instance, Lab, MariaDb, Postgres, Run, start_cluster, wait_until
+sys.path.append(str(Path(__file__).resolve().parents[1] / "python"))
+
+from lab import Lab, Replicas, wait_until
+from servers import HERE, Instance, Run, ShopMariaDb, ShopPostgres
 
 STARTERS = ["triumvir", "narayana", "narayana-agroal", "atomikos"]
 THREADS = [1, 16, 64]
@@ -32,7 +35,7 @@ THREADS = [1, 16, 64]
 class Contender:
     """A starter, with its own database in each server."""
 
-    def __init__(self, lab: Lab, starter: str, orders: Postgres, stock: Postgres | MariaDb):
+    def __init__(self, lab: Lab, starter: str, orders: ShopPostgres, stock: ShopPostgres | ShopMariaDb):
         self.lab, self.starter, self.orders, self.stock = lab, starter, orders, stock
         self.database = starter.replace("-", "_")
         orders.create(self.database)
@@ -56,16 +59,15 @@ class Contender:
         name = f"{self.starter}-{next(self.numbers)}"
         return Instance(self.lab, self.starter, name, self.settings)
 
-    def hosting(self) -> list[str]:
-        """The flags with which a replica hosts the adapters of both databases."""
-        servers = {"orders": self.orders, "stock": self.stock}
-        return [f"--database={name}={server.url(self.database)}" for name, server in servers.items()]
+    def urls(self) -> dict[str, str]:
+        """Both databases, for the replicas that host their adapters."""
+        return {"orders": self.orders.url(self.database), "stock": self.stock.url(self.database)}
 
     def placed(self) -> int:
-        return int(self.orders.sql(self.database, "select count(*) from orders"))
+        return int(self.orders.sql(self.database, "select count(*) from orders")[0])
 
     def audit(self) -> None:
-        sold = int(self.stock.sql(self.database, "select sum(sold) from stock"))
+        sold = int(self.stock.sql(self.database, "select sum(sold) from stock")[0])
         if sold != self.placed():
             raise RuntimeError(f"{self.starter}: {self.placed()} orders, but {sold} items sold")
 
@@ -176,11 +178,11 @@ def report(contenders: list[Contender], wait: float) -> None:
             print(f"rate at {threads} threads: {ours.figure(threads, 'rate') / best:.2f}")
 
 
-def compare(lab: Lab, binary: str, args: argparse.Namespace) -> None:
-    servers = Postgres(lab, "orders"), Postgres(lab, "stock")
+def compare(lab: Lab, binary: Path, args: argparse.Namespace) -> None:
+    servers = ShopPostgres(lab, "orders"), ShopPostgres(lab, "stock")
     contenders = [Contender(lab, starter, *servers) for starter in args.starters]
     ours = [one for one in contenders if one.starter == "triumvir"]
-    replicas = start_cluster(lab, binary, [flag for one in ours for flag in one.hosting()])
+    replicas = ",".join(Replicas(lab, "replica", binary, ours[0].urls() if ours else {}).http)
     for contender in contenders:
         contender.settings["shop.replicas"] = replicas
     if args.only == "rate":
@@ -195,10 +197,10 @@ def compare(lab: Lab, binary: str, args: argparse.Namespace) -> None:
         report(contenders, args.wait)
 
 
-def hosted(lab: Lab, binary: str, args: argparse.Namespace) -> None:
+def hosted(lab: Lab, binary: Path, args: argparse.Namespace) -> None:
     """No instance survives. The replicas have adapters for both databases."""
-    shop = Contender(lab, "triumvir", Postgres(lab, "orders"), MariaDb(lab, "stock"))
-    shop.settings["shop.replicas"] = start_cluster(lab, binary, shop.hosting())
+    shop = Contender(lab, "triumvir", ShopPostgres(lab, "orders"), ShopMariaDb(lab, "stock"))
+    shop.settings["shop.replicas"] = ",".join(Replicas(lab, "replica", binary, shop.urls()).http)
     kill([shop], args)
     print(f"\nThe only instance is killed, in hosted PostgreSQL and MariaDB. Its locks are {shop.locks(args.wait)}.")
 
@@ -214,7 +216,7 @@ def main() -> None:
     option("--warm-up", type=float, help="seconds for each starter: 45, or 15 with --only rate")
     option("--wait", type=float, default=330, help="seconds for locks; Atomikos's timeout is 300")
     option("--data", help="where to create the temporary directory; on a real disk")
-    option("--first-port", type=int, default=22400, help="of 22")
+    option("--first-port", type=int, default=22400, help="of 16")
     option("--no-build", action="store_true")
     args = parser.parse_args()
     binary = shutil.which(args.binary) or parser.error(f"{args.binary} is not a program")
@@ -236,8 +238,8 @@ def main() -> None:
     for number, part in enumerate(parts):
         home = directory / part.__name__
         home.mkdir()
-        with Lab(home, args.first_port + 11 * number) as lab:
-            part(lab, str(Path(binary).resolve()), args)
+        with Lab(home, args.first_port + 8 * number) as lab:
+            part(lab, Path(binary), args)
     shutil.rmtree(directory)
 
 

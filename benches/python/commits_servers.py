@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import socket
-import subprocess
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -12,7 +11,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Protocol
 
-from lab import HOST, Lab, Postgres, installed, wait_until
+from lab import HOST, Lab, Mysql, Postgres
 
 
 class Server(Protocol):
@@ -53,37 +52,13 @@ class PostgresServer(Postgres):
         return Counter(statements=sum(1 + text.rstrip("; ").count(";") for text in texts), fsyncs=fsyncs)
 
 
-class MysqlServer:
-    """MariaDB, or MySQL if `programs` is its directory. Both have their default settings, but for more connections."""
-
+class MysqlServer(Mysql):
     driver = "mysql"
 
     def __init__(self, lab: Lab, name: str, connections: int, programs: Path | None) -> None:
-        self.port, home = next(lab.ports), lab.home(name)
-        flags = ["--no-defaults", "--user=root", f"--datadir={home / 'data'}", f"--tmpdir={home}"]
-        if programs:
-            server, self.client = [str(programs / "mysqld"), *flags, "--mysqlx=OFF"], str(programs / "mysql")
-            install = [*server, "--initialize-insecure"]
-        else:
-            server, self.client = [installed("mariadbd"), *flags], "mariadb"
-            install = ["mariadb-install-db", *flags, "--skip-test-db", "--auth-root-authentication-method=normal"]
-        subprocess.run(install, check=True, capture_output=True)
-        with lab.new_host() as self.host:
-            server += [f"--bind-address={self.host}", f"--port={self.port}", "--socket=socket"]
-            if self.host != HOST:
-                (home / "init.sql").write_text("create user root;\ngrant all on *.* to root;\n")
-                server += [f"--init-file={home / 'init.sql'}", "--skip-name-resolve"]
-            lab.start(name, [*server, f"--max-connections={connections}"])
-        wait_until(name, lambda: self.sql("mysql", "select 1"))
+        super().__init__(lab, name, connections, programs)
         [version] = self.sql("mysql", "select substring_index(version(), '.', 2)")
         self.title = f"{'MySQL' if programs else 'MariaDB'} {version}"
-
-    def sql(self, database: str, text: str) -> list[str]:
-        flags = ["--no-defaults", "--user=root", f"--host={self.host}", f"--port={self.port}", "--skip-column-names"]
-        ran = subprocess.run([self.client, *flags, "--execute", text, database], capture_output=True, text=True)
-        if ran.returncode:
-            raise ConnectionError(ran.stderr)
-        return ran.stdout.splitlines()
 
     def addresses(self, database: str, port: int) -> tuple[str, str]:
         address = f"{self.host}:{port}"

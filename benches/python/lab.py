@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -19,11 +18,10 @@ from statistics import median
 from typing import Any, TypeVar
 from urllib.request import ProxyHandler, build_opener
 
-import psycopg
-
 PATIENCE = 120
 HOST = "127.0.0.1"
 HTTP = build_opener(ProxyHandler({}))
+DATABASE = str(Path(__file__).resolve().parents[2] / "crates/triumvir-testkit/src/database.sh")
 
 Case = TypeVar("Case")
 Result = TypeVar("Result")
@@ -32,7 +30,7 @@ Result = TypeVar("Result")
 def wait_until(what: str, condition: Callable[[], object], patience: float = PATIENCE) -> None:
     deadline = time.monotonic() + patience
     while time.monotonic() < deadline:
-        with suppress(OSError, psycopg.OperationalError):
+        with suppress(OSError):
             if condition():
                 return
         time.sleep(0.1)
@@ -41,8 +39,19 @@ def wait_until(what: str, condition: Callable[[], object], patience: float = PAT
 
 def installed(name: str) -> str:
     """Debian has the programs of servers outside of the path."""
-    debian = [*sorted(Path("/usr/lib/postgresql").glob(f"*/bin/{name}")), *Path("/usr/sbin").glob(name)]
-    return str(debian[-1]) if debian else name
+    return str(next(Path("/usr/sbin").glob(name), name))
+
+
+def ask(*client: str) -> str:
+    """Runs the client program of a server, and returns what it prints."""
+    ran = subprocess.run(client, capture_output=True, text=True)
+    if ran.returncode:
+        raise ConnectionError(ran.stderr)
+    return ran.stdout
+
+
+def postgres_program(name: str) -> str:
+    return subprocess.check_output([DATABASE, "find", "postgres", name], text=True).strip()
 
 
 def metric(port: int, name: str, host: str = HOST) -> int:
@@ -67,13 +76,19 @@ class Lab(ExitStack):
         home.mkdir(exist_ok=True)
         return home
 
-    def start(self, name: str, command: list[str], last: int = signal.SIGKILL) -> None:
+    def start(
+        self, name: str, command: list[str], last: int = signal.SIGKILL, piped: bool = False
+    ) -> subprocess.Popen[str]:
         log = self.enter_context((self.home(name) / "log").open("a"))
         clean = {key: value for key, value in os.environ.items() if not key.startswith("TRIUMVIR_")}
-        process = subprocess.Popen(command, cwd=self.home(name), env=clean, stdout=log, stderr=log)
+        pipe = subprocess.PIPE if piped else None
+        process = subprocess.Popen(
+            command, cwd=self.home(name), env=clean, text=True, stdin=pipe, stdout=pipe or log, stderr=log
+        )
         self.callback(process.wait)
         self.callback(process.send_signal, last)
         self.pids[name] = process.pid
+        return process
 
     def cpu_ticks(self) -> Counter[str]:
         """Each process with its children. pgbench has ended, and counts as a child of this program."""
@@ -94,34 +109,55 @@ class Lab(ExitStack):
 class Postgres:
     """A server with the default settings, so without prepared transactions, but for `flags`."""
 
-    def __init__(self, lab: Lab, name: str = "postgres", flags: Sequence[str] = ()) -> None:
-        self.port, home, user = next(lab.ports), lab.home(name), []
-        if os.geteuid() == 0:
-            shutil.chown(home, "nobody")
-            user = ["setpriv", "--reuid=nobody", "--regid=65534", "--clear-groups"]
-        initdb = [*user, installed("initdb"), "--auth=trust", "--username=postgres", "--encoding=UTF8", "data"]
-        subprocess.run(initdb, cwd=home, check=True, stdout=subprocess.DEVNULL)
+    def __init__(self, lab: Lab, name: str = "postgres", flags: Sequence[str] = (), initdb: str = "") -> None:
+        self.port, self.client = next(lab.ports), postgres_program("psql")
+        server = ["env", f"INITDB_OPTIONS=--encoding=UTF8 {initdb}", DATABASE, "run", "postgres", ".", str(self.port)]
         with lab.new_host() as self.host:
             if self.host != HOST:
-                (home / "data/pg_hba.conf").write_text("host all all samenet trust\n")
-            listen = ["-h", self.host, "-p", str(self.port), "-k", ""]
-            lab.start(name, [*user, installed("postgres"), "-D", "data", *listen, *flags], signal.SIGQUIT)
-        wait_until("PostgreSQL", lambda: self.sql("postgres", "select 1"))
+                (lab.home(name) / "hba.conf").write_text("host all all samenet trust\n")
+                server += [f"--listen_addresses={self.host}", f"--hba_file={lab.home(name) / 'hba.conf'}"]
+            lab.start(name, [*server, *flags], signal.SIGQUIT)
+        wait_until(name, lambda: self.lines("postgres", "select 1"))
 
     def url(self, database: str) -> str:
         return f"postgres://postgres@{self.host}:{self.port}/{database}"
 
+    def lines(self, database: str, text: str) -> list[str]:
+        """The rows of the result, as psql prints them."""
+        return ask(self.client, "-XAtq", self.url(database), "-c", text).splitlines()
+
     def sql(self, database: str, text: str) -> list[Any]:
         """The first column of the result."""
+        import psycopg  # The benchmark for Java runs without it.
+
         with psycopg.connect(self.url(database), autocommit=True) as connection:
             cursor = connection.execute(text.encode())
             return [row[0] for row in cursor] if cursor.description else []
 
 
-class Replicas:
-    """Three replicas with the default settings, which host the adapters of the databases in `urls`."""
+class Mysql:
+    """MariaDB, or MySQL if `programs` is its directory. Both have their default settings, but for more connections."""
 
-    def __init__(self, lab: Lab, name: str, binary: Path, urls: dict[str, str]) -> None:
+    def __init__(self, lab: Lab, name: str, connections: int, programs: Path | None = None) -> None:
+        self.port, home, kind = next(lab.ports), lab.home(name), "mysql" if programs else "mariadb"
+        self.client = str(programs / kind) if programs else kind
+        server = ["env", f"TRIUMVIR_TEST_MYSQL={programs or ''}", DATABASE, "run", kind, ".", str(self.port)]
+        with lab.new_host() as self.host:
+            if self.host != HOST:
+                (home / "init.sql").write_text("create user root;\ngrant all on *.* to root;\n")
+                server += [f"--bind-address={self.host}", f"--init-file={home / 'init.sql'}", "--skip-name-resolve"]
+            lab.start(name, [*server, f"--max-connections={connections}"])
+        wait_until(name, lambda: self.sql("mysql", "select 1"))
+
+    def sql(self, database: str, text: str) -> list[str]:
+        flags = ["--no-defaults", "--user=root", f"--host={self.host}", f"--port={self.port}", "--skip-column-names"]
+        return ask(self.client, *flags, "--execute", text, database).splitlines()
+
+
+class Replicas:
+    """Three replicas with the default settings, but for `flags`. They host the adapters of the databases in `urls`."""
+
+    def __init__(self, lab: Lab, name: str, binary: Path, urls: dict[str, str], flags: Sequence[str] = ()) -> None:
         self.urls, names = urls, [f"{name}-{number}" for number in (1, 2, 3)]
         self.ports = [next(lab.ports) for _ in names]
         with ExitStack() as stack:
@@ -131,7 +167,7 @@ class Replicas:
             self.http = [f"{host}:{port}" for host, port in zip(self.hosts, self.ports)]
             self.grpc = [f"{host}:{next(lab.ports)}" for host in self.hosts]
             members = ",".join(f"{number}={address}" for number, address in enumerate(self.grpc, 1))
-            command = [str(binary.resolve()), "server", "--initial-cluster", members, "--data", "data"]
+            command = [str(binary.resolve()), "server", "--initial-cluster", members, "--data", "data", *flags]
             command += [f"--database={database}={url}" for database, url in urls.items()]
             command += ["--insecure"] * (self.hosts[0] != HOST)
             for at in reversed(range(len(names))):

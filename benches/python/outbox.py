@@ -22,7 +22,7 @@ from pathlib import Path
 from statistics import mean, median, quantiles
 
 import psycopg
-from lab import Lab, Postgres, installed, new_lab, spread, wait_until
+from lab import Lab, Postgres, new_lab, postgres_program, spread, wait_until
 from outbox_servers import Cluster, Kafka, Nats
 
 CLIENTS = 16
@@ -44,7 +44,7 @@ class Shop:
 
     def __init__(self, lab: Lab, args: argparse.Namespace) -> None:
         self.lab, self.args = lab, args
-        self.postgres = Postgres(lab)
+        self.postgres, self.pgbench_path = Postgres(lab), postgres_program("pgbench")
         self.broker = Kafka(lab, args.kafka) if args.kafka else Nats(lab)
         self.topics = (f"run{number}" for number in itertools.count())
         self.sent = 0
@@ -79,7 +79,7 @@ class Shop:
 
     def order(self, database: str, topic: str, *flags: str) -> float:
         """Runs pgbench. Returns its transactions a second."""
-        command = [installed("pgbench"), "-n", "-M", "prepared", "-f", "-", *flags, self.postgres.url(database)]
+        command = [self.pgbench_path, "-n", "-M", "prepared", "-f", "-", *flags, self.postgres.url(database)]
         output = subprocess.check_output(command, input=ORDER.replace("TOPIC", topic), text=True)
         if not (tps := re.search(r"tps = ([\d.]+)", output)):
             raise RuntimeError(f"pgbench has committed nothing:\n{output}")

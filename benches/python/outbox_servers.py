@@ -13,7 +13,7 @@ from typing import Any
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
-from lab import HOST, PATIENCE, Lab, installed, metric, wait_until
+from lab import HOST, PATIENCE, Lab, Replicas, installed, metric, wait_until
 
 
 class Nats:
@@ -115,16 +115,11 @@ class Cluster:
     """Three replicas that host the adapters of `databases`, and the broker's adapter, `events`."""
 
     def __init__(self, lab: Lab, binary: str, databases: dict[str, str], broker: Nats | Kafka, journal: str) -> None:
-        addresses = [f"{HOST}:{next(lab.ports)}" for _ in range(3)]
-        flags = ["--initial-cluster", ",".join(f"{number}={one}" for number, one in enumerate(addresses, 1))]
-        for name, url in databases.items():
-            flags += ["--database", f"{name}={url}", "--outbox", f"{name}=events"]
-        self.http = {name: next(lab.ports) for name in ("replica-1", "replica-2", "replica-3", "adapter")}
-        adapter = ["participant", broker.kind, "--name", "events", "--url", broker.url, "--journal", journal]
-        commands = [["server", "--replica", str(number), *flags] for number in (1, 2, 3)]
-        commands.append([*adapter, "--replicas", ",".join(addresses)])
-        for (name, port), command in zip(self.http.items(), commands):
-            lab.start(name, [binary, *command, "--data", "data", "--http-listen", f"{HOST}:{port}"])
+        replicas = Replicas(lab, "replica", Path(binary), databases, [f"--outbox={name}=events" for name in databases])
+        self.http = dict(zip(("replica-1", "replica-2", "replica-3"), replicas.ports), adapter=next(lab.ports))
+        adapter = [binary, "participant", broker.kind, "--name", "events", "--url", broker.url, "--journal", journal]
+        adapter += ["--replicas", ",".join(replicas.grpc), "--data", "data"]
+        lab.start("adapter", [*adapter, "--http-listen", f"{HOST}:{self.http['adapter']}"])
         wait_until("the adapter", lambda: metric(self.http["adapter"], "triumvir_messages_broker_up"))
 
     def published(self) -> int:

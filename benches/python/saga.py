@@ -20,17 +20,16 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
-import psycopg
 import saga_shop
 import saga_temporal
+from lab import Postgres, new_lab, spread, wait_until
 
 from triumvir.testing.cluster import running
 
@@ -79,58 +78,22 @@ def with_temporal() -> Side:
     return lambda clients, until: loop.run_until_complete(run(clients, until))
 
 
-@contextmanager
-def process(command: list[str], log: Path, ready: str = "", user: str | None = None) -> Iterator[None]:
-    """Begins when it has printed `ready`."""
-    with (
-        log.open("w") as file,
-        subprocess.Popen(command, stdout=file, stderr=file, cwd=log.parent, user=user) as started,
-    ):
-        try:
-            until = time.monotonic() + 120
-            while ready not in log.read_text():
-                if started.poll() is not None or time.monotonic() > until:
-                    raise RuntimeError(f"{command[0]} does not start")
-                time.sleep(0.1)
-            yield
-        except Exception:
-            print(f"--- {log.name}\n{log.read_text()[-2000:]}", file=sys.stderr)
-            raise
-        finally:
-            started.send_signal(signal.SIGINT if command[0].endswith("postgres") else signal.SIGKILL)
-
-
 def installed(name: str) -> str:
-    folders = [*Path("/usr/lib/postgresql").glob("*/bin"), ROOT / "target/temporal/bin", os.environ["PATH"]]
+    folders = [ROOT / "target/temporal/bin", os.environ["PATH"]]
     found = shutil.which(name, path=":".join(map(str, folders)))
     return os.path.abspath(found or sys.exit(f"{name} is not installed: see --help"))
 
 
 @contextmanager
-def postgres(name: str, folder: Path, port: int) -> Iterator[str]:
-    (folder / name).mkdir()
-    # PostgreSQL refuses to run as root.
-    if user := "postgres" if os.geteuid() == 0 else None:
-        shutil.chown(folder / name, user)
-    initdb = [installed("initdb"), "--auth=trust", "--username=postgres", "--no-locale", "-EUTF8", "--no-sync", name]
-    subprocess.run(initdb, cwd=folder, user=user, stdout=subprocess.DEVNULL, check=True)
-    options = f"-D {name} -h 127.0.0.1 -p {port} --unix_socket_directories= --max_prepared_transactions=100"
-    with process([installed("postgres"), *options.split()], folder / f"{name}.log", "ready to accept", user):
-        url = os.environ[f"{name.upper()}_URL"] = f"postgres://postgres@127.0.0.1:{port}/postgres"
-        with psycopg.connect(url) as connection:
-            connection.execute(f"{saga_shop.TABLES[name]}; {saga_temporal.TABLE}; analyze")
-        yield url
-
-
-@contextmanager
 def servers(binary: str, temporal: str, port: int) -> Iterator[None]:
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triumvir-saga-")))
-        folder.chmod(0o755)
-        dev = [binary, "dev", "--port", str(port), "--data", str(folder / "cluster")]
-        for own, name in enumerate(saga_shop.TABLES, port + 50):
-            dev += ["--participant", f"{name}={stack.enter_context(postgres(name, folder, own))}"]
-        stack.enter_context(running(dev, folder / "dev.log"))
+    with new_lab(port + 50) as lab:
+        dev = [binary, "dev", "--port", str(port), "--data", str(lab.home("dev") / "cluster")]
+        for name, tables in saga_shop.TABLES.items():
+            server = Postgres(lab, name, ["--max_prepared_transactions=100"], initdb="--no-locale")
+            server.sql("postgres", f"{tables}; {saga_temporal.TABLE}; analyze")
+            url = os.environ[f"{name.upper()}_URL"] = server.url("postgres")
+            dev += ["--participant", f"{name}={url}"]
+        lab.enter_context(running(dev, lab.home("dev") / "log"))
         os.environ.update(
             REPLICAS=",".join(f"127.0.0.1:{port + above}" for above in (100, 101, 102)),
             TEMPORAL_ADDRESS=f"127.0.0.1:{port + 60}",
@@ -138,14 +101,11 @@ def servers(binary: str, temporal: str, port: int) -> Iterator[None]:
             PYTHONPATH=str(ROOT / "clients/python/client/src"),
         )
         options = f"server start-dev --headless --ip 127.0.0.1 --port {port + 60} --db-filename temporal.db"
-        stack.enter_context(process([temporal, *options.split()], folder / "temporal.log", "Metrics:"))
+        lab.start("temporal", [temporal, *options.split()])
+        wait_until("Temporal", lambda: "Metrics:" in (lab.home("temporal") / "log").read_text())
         for worker in saga_shop, saga_temporal:
-            stack.enter_context(process([sys.executable, str(worker.__file__)], folder / f"{worker.__name__}.log"))
+            lab.start(worker.__name__, [sys.executable, str(worker.__file__)])
         yield
-
-
-def spread(values: list[float], digits: int) -> str:
-    return f"{median(values):.{digits}f} ({min(values):.{digits}f} to {max(values):.{digits}f})"
 
 
 def compare(rounds: int, seconds: float) -> None:

@@ -3,18 +3,14 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -85,28 +81,10 @@ func startServers() {
 }
 
 func startPostgres(name string, port int) {
-	data, as := filepath.Join(directory, name), &syscall.SysProcAttr{}
-	check(os.Mkdir(data, 0o700))
-	if os.Geteuid() == 0 {
-		// PostgreSQL refuses to run as root.
-		owner := must(user.Lookup("postgres"))
-		uid, gid := must(strconv.Atoi(owner.Uid)), must(strconv.Atoi(owner.Gid))
-		check(os.Chown(data, uid, gid))
-		as.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	}
-	command := func(program, options string) *exec.Cmd {
-		if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program); found != nil {
-			program = found[len(found)-1]
-		}
-		command := exec.Command(program, append(strings.Fields(options), "-D", data)...)
-		command.Dir, command.SysProcAttr = directory, as
-		return command
-	}
-	if output, err := command("initdb", "--auth=trust --username=postgres --no-locale -EUTF8 --no-sync").CombinedOutput(); err != nil {
-		check(errors.Join(err, errors.New(string(output))))
-	}
-	const options = "-h 127.0.0.1 -p %d --unix_socket_directories= --max_prepared_transactions=100 --max_connections=200"
-	start(name, command("postgres", fmt.Sprintf(options, port)), os.Interrupt)
+	command := exec.Command("../../../crates/triumvir-testkit/src/database.sh", "run", "postgres", filepath.Join(directory, name),
+		fmt.Sprint(port), "--max_prepared_transactions=100", "--max_connections=200")
+	command.Env = append(os.Environ(), "INITDB_OPTIONS=--no-locale --encoding=UTF8")
+	start(name, command, os.Interrupt)
 	until(name, func() bool {
 		conn, err := pgx.Connect(context.Background(), url(name, "postgres"))
 		return err == nil && conn.Close(context.Background()) == nil

@@ -27,6 +27,7 @@ from nats.js.api import StreamConfig
 from lab import shop
 
 HERE = Path(__file__).parent.parent
+DATABASE = str(HERE.resolve().parents[1] / "crates/triumvir-testkit/src/database.sh")
 START_MAX = 60.0
 # How many processes answer customers.
 COUNTERS = 2
@@ -42,14 +43,12 @@ class Process:
         arguments: str,
         folder: Path,
         ready: Callable[[], Awaitable],
-        user: str | None = None,
         environment: dict[str, str] | None = None,
     ) -> None:
         self.name = name
         self.folder = folder
         self._command = [program, *arguments.split()]
         self._ready = ready
-        self._user = user
         # Triumvir refuses variables that it does not know.
         inherited = {
             key: value for key, value in os.environ.items() if not key.startswith("TRIUMVIR_")
@@ -67,7 +66,6 @@ class Process:
                         *self._command,
                         cwd=self.folder,
                         env=self._environment,
-                        user=self._user,
                         stdin=asyncio.subprocess.DEVNULL,
                         stdout=log,
                         stderr=log,
@@ -129,9 +127,8 @@ async def connects(path: Path) -> None:
 
 
 def installed(name: str) -> str:
-    """The path of a server program. Debian has PostgreSQL's in a folder for each version."""
-    folders = [*Path("/usr/lib/postgresql").glob("*/bin"), "/usr/sbin", os.environ["PATH"]]
-    found = shutil.which(name, path=":".join(map(str, folders)))
+    """The path of a server program. Debian has it outside of the path."""
+    found = shutil.which(name, path=f"/usr/sbin:{os.environ['PATH']}")
     if not found:
         raise SystemExit(f"{name} is not installed; `cargo xtask compare patterns` installs it")
     return found
@@ -181,22 +178,8 @@ class System:
     async def _database(self, name: str) -> str:
         """Starts a PostgreSQL server. Returns the URL of its database."""
         port = free_port()
-        folder = self._folder / name
-        folder.mkdir()
-        # PostgreSQL refuses to run as root.
-        user = None
-        if os.geteuid() == 0:
-            user = "postgres"
-            shutil.chown(folder, user)
-        flags = "--auth=trust --username=postgres --no-sync data".split()
-        initdb = await asyncio.create_subprocess_exec(
-            installed("initdb"), *flags, cwd=folder, user=user, stdout=asyncio.subprocess.DEVNULL
-        )
-        if await initdb.wait():
-            raise SystemExit("initdb has failed")
         arguments = (
-            f"-D data --port={port} --listen_addresses=127.0.0.1 --unix_socket_directories="
-            " --max_connections=200 --max_prepared_transactions=200"
+            f"run postgres . {port} --max_connections=200 --max_prepared_transactions=200"
             # For the outbox that reads the change log, and for the audit.
             " --wal_level=logical --track_commit_timestamp=on"
         )
@@ -205,8 +188,7 @@ class System:
         async def ready() -> None:
             await (await asyncpg.connect(url)).close()
 
-        program = installed("postgres")
-        await self._run(f"{name} database", name, program, arguments, ready, user=user)
+        await self._run(f"{name} database", name, DATABASE, arguments, ready)
         return url
 
     async def _create(self, url: str, tables: str) -> None:
