@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import socket
 from pathlib import Path
 
@@ -20,15 +19,12 @@ def sql(database: str, statement: str) -> str:
 
 
 def _start_postgres() -> None:
-    programs = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
-    Path("postgres").mkdir()
-    shutil.chown("postgres", "postgres")
-    user = ("setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups")
-    run(*user, programs / "initdb", "--no-sync", "--auth=trust", "postgres")
-    Path("postgres/pg_hba.conf").write_text("host all postgres all trust\nhost all app all scram-sha-256\n")
-    settings = [f"listen_addresses={HOST}", "unix_socket_directories=", "max_prepared_transactions=50"]
-    spawn(*user, programs / "postgres", "-D", "postgres", "-N", "300", *(f"--{one}" for one in settings))
-    wait("PostgreSQL", lambda: succeeds(programs / "pg_isready", "-h", HOST))
+    script = ROOT / "crates/triumvir-testkit/src/database.sh"
+    run(script, "--light", "create", "postgres", "postgres")
+    Path("postgres/data/pg_hba.conf").write_text("host all postgres all trust\nhost all app all scram-sha-256\n")
+    settings = [f"--listen_addresses={HOST}", "--max_connections=300", "--max_prepared_transactions=50"]
+    spawn(script, "--light", "run", "postgres", "postgres", "5432", *settings)
+    wait("PostgreSQL", lambda: succeeds("pg_isready", "-h", HOST))
     sql("postgres", "create role app login password 'first'")
     outbox = run(BINARY, "outbox", "table", "postgres")
     for name in ("orders", "stock"):
