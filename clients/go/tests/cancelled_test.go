@@ -12,7 +12,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -32,49 +31,27 @@ type primary struct {
 	owner, narrow string // the DSNs
 }
 
-// serverProgram does not run as root, which PostgreSQL refuses.
-func serverProgram(dir, name string, args ...string) *exec.Cmd {
-	path, err := exec.LookPath(name)
-	if err != nil {
-		places := append([]string{"/usr/sbin/" + name}, must(filepath.Glob("/usr/lib/postgresql/*/bin/"+name))...)
-		path = places[len(places)-1]
-	}
-	program := exec.Command(path, args...)
-	if program.Dir = dir; os.Getuid() == 0 && !isMySQL {
-		const nobody = 65534
-		must(0, os.Chown(dir, nobody, nobody))
-		program.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-	}
-	return program
-}
-
 func startPrimary(t *testing.T) *primary {
 	dir := must(os.MkdirTemp("", "primary"))
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	data := filepath.Join(dir, "data")
-	mariadb := []string{"--no-defaults", "--datadir=" + data, "--tmpdir=" + dir, "--innodb-log-file-size=4M", "--innodb-flush-method=nosync"}
-	install := either(serverProgram(dir, "initdb", "--no-sync", "--auth=trust", "--username=root", data),
-		serverProgram(dir, "mariadb-install-db", append(mariadb, "--skip-test-db", "--auth-root-authentication-method=normal")...))
-	if output, err := install.CombinedOutput(); err != nil {
-		t.Fatal(err, string(output))
-	}
 	free := must(net.Listen("tcp", "127.0.0.1:0"))
 	port := fmt.Sprint(free.Addr().(*net.TCPAddr).Port)
 	free.Close()
-	server := either(serverProgram(dir, "postgres", "-F", "-D", data, "-h", "127.0.0.1", "-p", port, "-k", ""),
-		serverProgram(dir, "mariadbd", append(mariadb, "--user=root", "--bind-address=127.0.0.1", "--port="+port, "--socket=socket",
-			"--log-bin", "--rpl-semi-sync-master-timeout=3600000")...))
+	server := exec.Command("../../../crates/triumvir-testkit/src/database.sh", "--light", "run", either("postgres", "mariadb"), dir, port)
+	server.Args = append(server.Args, strings.Fields(either("--fsync=off", "--log-bin --rpl-semi-sync-master-timeout=3600000"))...)
+	server.Stderr = t.Output()
 	ok(t, server.Start())
 	t.Cleanup(func() { server.Process.Signal(either(syscall.SIGQUIT, syscall.SIGKILL)); server.Wait() })
 	as := func(user, database string) string {
 		return fmt.Sprintf(either("user=%s host=127.0.0.1 port=%s dbname=%s sslmode=disable", "%s@tcp(127.0.0.1:%s)/%s"), user, port, database)
 	}
-	first := must(sql.Open(either("pgx", "mysql"), as("root", either("postgres", "mysql"))))
+	owner := either("postgres", "root")
+	first := must(sql.Open(either("pgx", "mysql"), as(owner, either("postgres", "mysql"))))
 	defer first.Close()
 	until(t, "the server runs", func() bool { return first.Ping() == nil })
 	must(first.Exec("create database orders"))
 	must(first.Exec("create user narrow"))
-	p := &primary{owner: as("root", "orders")}
+	p := &primary{owner: as(owner, "orders")}
 	p.narrow = as("narrow", "orders") + either(" client_min_messages=error synchronous_commit=local", "?autocommit=0")
 	p.DB = must(sql.Open(either("pgx", "mysql"), p.owner))
 	t.Cleanup(func() { p.Close() })
