@@ -1,12 +1,12 @@
 // Local steps on a server of their own, whose binary log has statements. InnoDB then refuses writes at READ COMMITTED.
 
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
-import { promisify } from "node:util";
+import { fileURLToPath } from "node:url";
 import mysql from "mysql2/promise";
 import { Refused } from "triumvir";
 import { client, ending, ignore, isMariadb, nextNumber, raise, until, working } from "./shop.mjs";
@@ -14,11 +14,11 @@ import { client, ending, ignore, isMariadb, nextNumber, raise, until, working } 
 /** Returns a pool. */
 async function startServer(test) {
   const directory = await mkdtemp(`${tmpdir()}/binlog`);
-  const socketPath = `${directory}/socket`;
-  const both = ["--no-defaults", `--datadir=${directory}/data`, `--tmpdir=${directory}`, "--innodb-log-file-size=4M"];
-  await promisify(execFile)("mariadb-install-db", [...both, "--auth-root-authentication-method=normal"]);
-  const own = ["--user=root", "--skip-networking", `--socket=${socketPath}`, "--log-bin", "--binlog-format=STATEMENT"];
-  const server = spawn("mariadbd", [...both, ...own], { stdio: "ignore", env: { PATH: `${process.env.PATH}:/usr/sbin` } });
+  const [socketPath, init] = [`${directory}/data/socket`, `${directory}/init.sql`];
+  await writeFile(init, "create database test;\n");
+  const script = fileURLToPath(new URL("../../../crates/triumvir-testkit/src/database.sh", import.meta.url));
+  const own = ["--skip-networking", `--init-file=${init}`, "--log-bin", "--binlog-format=STATEMENT"];
+  const server = spawn(script, ["--light", "run", "mariadb", directory, "0", ...own], { stdio: "ignore" });
   const [exit, pool] = [once(server, "exit"), mysql.createPool({ socketPath, user: "root", database: "test" })];
   test.after(async () => {
     await pool.end().catch(ignore);
