@@ -1,11 +1,7 @@
 package dev.triumvir.servers;
 
-import dev.triumvir.junit.internal.Child;
-import java.nio.file.Path;
 import java.sql.SQLException;
-import java.util.ArrayList;
 import java.util.List;
-import java.util.stream.Stream;
 import javax.sql.XADataSource;
 import org.mariadb.jdbc.MariaDbDataSource;
 
@@ -24,32 +20,11 @@ public final class MariaDb extends Database {
     }
 
     @Override
-    void install() {
-        var install = program("mariadb-install-db");
-        install.addAll(List.of("--skip-test-db", "--auth-root-authentication-method=normal"));
-        Child.run(install, directory());
-    }
-
-    @Override
     List<String> command() {
-        var server = program("mariadbd");
-        server.addAll(
-                List.of("--bind-address=127.0.0.1", "--port=" + port(), "--socket=socket", "--max-connections=300"));
+        var server = Programs.database("run", "mariadb", port());
+        server.add("--max-connections=300");
         server.addAll(options);
         return server;
-    }
-
-    /** A killed server keeps its writes without fsync. */
-    private List<String> program(String name) {
-        String program = Programs.find(name, "TRIUMVIR_TEST_MARIADB", Stream.of(Path.of("/usr/sbin")));
-        var command = new ArrayList<>(List.of(program, "--no-defaults"));
-        command.addAll(List.of("--datadir=" + directory().resolve("data"), "--tmpdir=" + directory()));
-        command.addAll(
-                List.of("--innodb-buffer-pool-size=16M", "--innodb-log-file-size=4M", "--innodb-flush-method=nosync"));
-        if (Programs.ROOT) {
-            command.add("--user=root");
-        }
-        return command;
     }
 
     @Override

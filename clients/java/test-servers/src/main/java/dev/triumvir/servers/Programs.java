@@ -11,6 +11,7 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.stream.Stream;
 
 /** Finds the programs of the servers. */
@@ -43,6 +44,17 @@ public final class Programs {
         } catch (URISyntaxException e) {
             throw new IllegalStateException(e);
         }
+    }
+
+    /** Returns the command for an action of the script that starts all database servers. The caller adds options. */
+    static List<String> database(String action, String kind, int port) {
+        var command = new ArrayList<>(List.of("env", "INITDB_OPTIONS=--no-locale --encoding=UTF8"));
+        // A child does not inherit this variable.
+        String variable = "TRIUMVIR_TEST_" + kind.toUpperCase(Locale.ROOT);
+        command.add(variable + "=" + System.getenv().getOrDefault(variable, ""));
+        Path script = Path.of("../../../crates/triumvir-testkit/src/database.sh");
+        command.addAll(List.of(script.toAbsolutePath().toString(), "--light", action, kind, ".", "" + port));
+        return command;
     }
 
     /** Looks in the directory that the variable names. If it is not set, looks in {@code usual}, then in PATH. */
