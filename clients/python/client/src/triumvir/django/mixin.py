@@ -67,7 +67,9 @@ class BackendMixin:
             # That is the last act of Django's own outermost block.
             demoted.leave(self)
 
-    savepoint = overridable("savepoint")
+    def savepoint(self) -> Any:
+        return self._triumvir_method("savepoint")()
+
     savepoint_commit = overridable("savepoint_commit")
     savepoint_rollback = overridable("savepoint_rollback")
     get_rollback = overridable("get_rollback")
