@@ -12,12 +12,12 @@ import pytest
 import servers
 from gateway import post
 
-from triumvir import visit
-from triumvir.drivers import sql
+from triumvir import sql
 from triumvir.registered import sources
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import program
 from triumvir.testing.fixtures import triumvir_cluster, triumvir_fake  # noqa: F401
+from triumvir.transactions import terms
 
 TABLES = {
     "orders": ["create table placed_orders (number int primary key, item text not null)"],
@@ -65,7 +65,7 @@ def triumvir_participants():
 def patient_cluster(request, monkeypatch):
     """Gives prompt work another name, which the cluster does not abort after a pause of two seconds."""
     if "real_promise" not in request.fixturenames:
-        monkeypatch.setattr(visit, "PROMPT", "patient")
+        monkeypatch.setattr(terms, "PROMPT", "patient")
         monkeypatch.setattr(sql, "PROMPT", "patient")
         monkeypatch.setattr(sql, "MYSQL_PROMPT", "")
 

@@ -20,7 +20,8 @@ import servers
 from conftest import kill_leader, leader, run
 from gateway import gateway, post
 
-from triumvir import Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown, sending
+from triumvir import Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
+from triumvir.cluster import sending
 from triumvir.testing import LocalCluster
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")

@@ -25,9 +25,8 @@ from gateway import gateway, post
 from servers import IS_MYSQL, numbers
 from stacks import done, entered
 
-from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable
-from triumvir.drivers import sql
-from triumvir.visit import Visit
+from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, sql
+from triumvir.borrowed.branch import Loan
 
 
 def having(chosen):
@@ -758,8 +757,8 @@ def test_19_values_are_exact_or_refused(triumvir_cluster):
 
 def test_the_package_sends_the_statements_that_the_cluster_names(triumvir_cluster):
     _, answer = post(triumvir_cluster.replicas[0], "/v1/transactions", {"participants": ["orders"]})
-    visit = Visit(Triumvir().join(answer["id"]), "orders", None, savepoint=False)
-    own = (sql.mysql if IS_MYSQL else sql.postgres)(visit)
+    terms = Loan(Triumvir().join(answer["id"]), "orders", None, savepoint=False)
+    own = (sql.mysql if IS_MYSQL else sql.postgres)(terms)
     for step in ("first", "last", "rollback"):
         assert [one for one in getattr(own, step) if "timeout" not in one and one != sql.CHECK_LOCKS] == answer[
             "participants"

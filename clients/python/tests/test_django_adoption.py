@@ -11,9 +11,9 @@ from project import Item, Order
 from test_django import block_of_a_test_case, order
 
 from triumvir import Conflict, NotPrepared, Refused, Unknown
-from triumvir.context import around
 from triumvir.django import atomic, client, current
 from triumvir.testing import Fake
+from triumvir.transactions.context import around
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 place = atomic(order)

@@ -28,7 +28,7 @@ from stacks import done
 
 import triumvir.django
 from triumvir import AsyncTriumvir, Driver, NotPrepared, Refused, Triumvir
-from triumvir.drivers import standby
+from triumvir.sql import standby
 from triumvir.testing import Fake
 
 DAY = 86_400_000
@@ -174,7 +174,7 @@ def doubt_each_commit(monkeypatch):
         yield from steps
         return False
 
-    monkeypatch.setattr("triumvir.drivers.standby.Standby.commit", commit)
+    monkeypatch.setattr("triumvir.sql.standby.Standby.commit", commit)
 
 
 @contextmanager

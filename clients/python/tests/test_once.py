@@ -21,8 +21,8 @@ from test_contract import Order, OutOfStock, every, few_and_django, few_with_blo
 
 import triumvir.django
 from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
-from triumvir.drivers import inbox, standby
 from triumvir.ids import new_id
+from triumvir.sql import inbox, standby
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster", "table")
 

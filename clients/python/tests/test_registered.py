@@ -23,9 +23,9 @@ from interpreter import together
 from servers import IS_MYSQL, numbers
 from test_contract import Order, OutOfStock, every, having, is_session, registered
 
-from triumvir import Conflict, NotPrepared, Triumvir
-from triumvir.drivers.snapshot import warned
-from triumvir.exchange import Cluster
+from triumvir import Conflict, NotPrepared, Triumvir, steps
+from triumvir.borrowed.snapshot import warned
+from triumvir.cluster.exchange import Cluster
 from triumvir.registered import held, independent, sources
 
 one = having(stacks.REGISTERED[:1])
@@ -84,7 +84,7 @@ import os, signal, sys
 from functools import partial
 import servers
 from triumvir import Triumvir
-from triumvir.exchange import Cluster
+from triumvir.cluster.exchange import Cluster
 
 Cluster.commit = lambda _, work: work.prepared() and os.kill(os.getpid(), signal.SIGKILL)
 with Triumvir(databases={one: partial(servers.connect, one) for one in servers.DATABASES}).begin() as transaction:
@@ -152,8 +152,8 @@ def test_an_absent_identity_is_asked_for_again(triumvir_cluster, monkeypatch):
     client, usual = Triumvir(), Cluster._begin
     with monkeypatch.context() as patch:
         patch.setattr(Cluster, "_begin", without_identity)
-        assert not client._run(client._cluster.check("orders")).identity
-    assert servers.until(lambda: client._run(client._cluster.check("orders")).identity)
+        assert not steps.run(client._cluster.check("orders")).identity
+    assert servers.until(lambda: steps.run(client._cluster.check("orders")).identity)
 
 
 @having([stacks.DRIVERS[0], stacks.REGISTERED[0]])
@@ -204,7 +204,7 @@ def test_the_identity_is_checked_without_the_right_to_the_servers_identifier(nar
     with closing(Triumvir(databases={"orders": lambda: narrow(database)} if is_registered else None)) as client:
         with monkeypatch.context() as patch:
             patch.setattr(Cluster, "_begin", of_older_replica)
-            client._run(client._cluster.check("orders"))
+            steps.run(client._cluster.check("orders"))
         with pytest.raises(NotPrepared, match=r"orders: this user may not check.*pg_control_system"):
             client.transact(work)
         client.transact(work)
@@ -437,7 +437,7 @@ def test_pools_that_run_dry_cost_one_retry(stack, monkeypatch):
             attempts.append(first)
             await write(small, first, number)(transaction)
             if first == "stock" and number in have_one:
-                assert list(transaction._state.reserve.spare) == ["orders"]
+                assert list(transaction._state.databases.reserve.spare) == ["orders"]
             if number not in have_one:
                 have_one.append(number)
                 await asyncio.to_thread(both.wait) if small.is_async else both.wait()

@@ -14,7 +14,7 @@ from gateway import gateway
 from sagas import LONG, create_tables, written
 
 from triumvir import Refused, Triumvir, Unavailable, Unknown
-from triumvir.exchange import Cluster
+from triumvir.cluster.exchange import Cluster
 
 
 @pytest.fixture

@@ -500,7 +500,7 @@ async def test_heartbeats_outlast_the_timeout_and_leave_their_progress(flow):
 async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flow, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.heartbeats.FLUSH_TIMEOUT", LONG)
     # A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
-    monkeypatch.setattr("triumvir.sending.HEDGE", LONG)
+    monkeypatch.setattr("triumvir.cluster.sending.HEDGE", LONG)
     seen = []
 
     async def encode(call):
@@ -631,7 +631,7 @@ async def test_a_step_with_a_malformed_part_is_retried(flow):
 
 @using("psycopg", worlds=["cluster"])
 async def test_heartbeats_are_thinned_out_survive_an_outage_and_move_the_deadline(flow, triumvir_cluster, monkeypatch):
-    monkeypatch.setattr("triumvir.sagas.requests.HEARTBEAT_PATIENCE", 0)
+    monkeypatch.setattr("triumvir.cluster.requests.HEARTBEAT_PATIENCE", 0)
     attempts, usual, sent, is_down = [], Attempt.call, [], True
     monkeypatch.setattr(Attempt, "call", lambda attempt, call: attempts.append(attempt) or usual(attempt, call))
 

@@ -15,7 +15,7 @@ from servers import numbers
 from test_contract import Order, having
 
 from triumvir import AsyncTriumvir, NotPrepared, Triumvir
-from triumvir.drivers.snapshot import warned
+from triumvir.borrowed.snapshot import warned
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 

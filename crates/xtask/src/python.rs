@@ -41,6 +41,9 @@ pub(crate) fn check() -> anyhow::Result<()> {
         process::run(ruff.args(OTHERS).current_dir(&package))?;
     }
     process::run(process::command(programs.join("mypy")).current_dir(&package))?;
+    let mut layers = process::command(programs.join("lint-imports"));
+    layers.arg("--no-cache").env("PYTHONPATH", "client/src");
+    process::run(layers.current_dir(&package))?;
     check_inventory(&programs, &package.join(INVENTORY))
 }
 

@@ -18,7 +18,7 @@ import psycopg
 from brokers import BROKERS, ORDERS, PARCELS, Broker
 
 from triumvir import AlreadyDone, Triumvir
-from triumvir.exchange import Cluster
+from triumvir.cluster.exchange import Cluster
 from triumvir.registered.held import Held
 
 # The last order is not from Triumvir.
@@ -49,7 +49,7 @@ def consume(broker: Broker, step: str, outcomes: Connection) -> None:
 
     def prepare_one(held: Held):
         reach("written")
-        only_this = f"prepared-{held.visit.participant}"
+        only_this = f"prepared-{held.terms.participant}"
         # The databases are prepared in parallel, and this step is about the other one.
         if current == step.encode() and step.startswith("prepared-") and step != only_this:
             time.sleep(DEADLINE)

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from triumvir import AsyncTriumvir, Error, Triumvir, Unknown, sending
+from triumvir import AsyncTriumvir, Error, Triumvir, Unknown
+from triumvir.cluster import sending
 from triumvir.ids import new_id
 
 SHARED = json.loads((Path(__file__).parents[3] / "answers.json").read_text())

@@ -7,8 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from triumvir import background
-from triumvir.connections import Connections, NoAnswer, Request
-from triumvir.credentials import Credentials
+from triumvir.cluster.connections import Connections, NoAnswer, Request
+from triumvir.cluster.credentials import Credentials
 
 
 class Handler(BaseHTTPRequestHandler):

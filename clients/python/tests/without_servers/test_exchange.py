@@ -8,12 +8,14 @@ from types import SimpleNamespace
 import pytest
 from libraries import need
 
-from triumvir import Refused, Unavailable, Unknown, sending
-from triumvir.connections import Answer, NoAnswer
-from triumvir.exchange import Cluster
-from triumvir.sagas.requests import Requests
+from triumvir import Refused, Unavailable, Unknown
+from triumvir.cluster import sending
+from triumvir.cluster.connections import Answer, NoAnswer
+from triumvir.cluster.exchange import Cluster
+from triumvir.cluster.requests import Requests
 from triumvir.steps import Pause, run, run_async
-from triumvir.transaction import Branches, State
+from triumvir.transactions.branches import Branches
+from triumvir.transactions.state import State
 
 COMMITTED = {"results": {}, "applying": []}
 FORBIDDEN = {"retry": "no", "applied": "not-applied"}

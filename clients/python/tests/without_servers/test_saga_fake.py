@@ -94,7 +94,7 @@ def test_a_test_fires_a_schedule(triumvir_fake):
 
 @pytest.mark.parametrize(("pivot", "limit"), [(False, "1,000 steps"), (True, "repeated 50 steps")])
 def test_an_endless_loop_is_stuck(triumvir_fake, monkeypatch, pivot, limit):
-    monkeypatch.setattr("triumvir.testing.path.SPINS_MAX", 50 if pivot else 10_000)
+    monkeypatch.setattr("triumvir.testing.fake.path.SPINS_MAX", 50 if pivot else 10_000)
     order = Triumvir().saga("order")
     order.call(name="a", pivot=pivot)(lambda call: call.go_to("a"))
     saga = order.start(1)

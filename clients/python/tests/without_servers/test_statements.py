@@ -2,8 +2,8 @@
 
 import pytest
 
-from triumvir.drivers.statements import classify
 from triumvir.registered import settings
+from triumvir.sql.scanner import classify
 
 
 @pytest.mark.parametrize(

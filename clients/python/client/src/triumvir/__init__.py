@@ -23,8 +23,8 @@ from .registered.sources import guarded
 from .sagas.aio import AsyncSaga, AsyncSagaHandle, AsyncStep
 from .sagas.arguments import AsyncCall, Call
 from .sagas.description import Child, FailedAttempt, QueuedSignal, SagaDescription, Schedule
-from .sagas.later import Later
 from .sagas.threads import Saga, SagaHandle, Step
+from .transactions.later import Later
 
 __all__ = [
     "AlreadyDone",

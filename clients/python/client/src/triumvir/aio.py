@@ -7,19 +7,20 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
-from . import drivers
+from . import passed
 from .base import Client
-from .context import inside
-from .decorating import Work, check_function, finished
-from .drivers.inbox import claim
-from .exchange import Outcome
+from .borrowed import blocks
+from .borrowed.branch import Loan
+from .cluster.data import Duration
+from .cluster.exchange import Outcome
 from .receiving import Once
 from .registered.block import REGISTERED, Block
-from .sagas.data import Duration
-from .sagas.plan import Plan
-from .steps import Steps, clean_up, run_async
-from .transaction import Branches, Isolation
-from .visit import Lock, Terms, Visit, named
+from .steps import clean_up, run_async
+from .transactions.branches import Branches
+from .transactions.context import inside
+from .transactions.decorating import Work, check_function, finished
+from .transactions.state import NESTED, Isolation
+from .transactions.terms import Lock, Terms, named
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -76,13 +77,15 @@ class AsyncTransaction(Branches):
         """Works in a database: `async with transaction.at("orders") as orders:`. See `Transaction.at`."""
         client = self._client
         if connection is not REGISTERED:
-            return client._visit(Visit(self, participant, isolation, savepoint, once, lock), connection)
+            return blocks.async_block(
+                Loan(self, participant, isolation, savepoint, once, lock), connection, passed.known
+            )
         terms = Terms(self, participant, isolation, savepoint, once, lock)
         return Block(terms, client._hold, is_async=True)._async_entered()
 
     async def run(self, function: Callable[P, Awaitable[R]], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls a function in another task, so that its nested calls join this transaction."""
-        with self._state.watch("a nested transaction"), inside(self):
+        with self._state.watch(NESTED), inside(self):
             return await function(*args, **kwargs)
 
 
@@ -140,7 +143,7 @@ class AsyncTriumvir(Client):
         such as sending an e-mail, belongs after this. Inside another transaction, the work joins that one.
         """
         check_function(work, is_async=True)
-        if await self._run(self._outer(can_wait=True)):
+        if await run_async(self._outer(can_wait=True)):
             async with self.begin() as transaction:
                 return await awaited(work(transaction, *args, **kwargs))
         attempts = self._attempts(work, *args, *kwargs.values())
@@ -150,7 +153,7 @@ class AsyncTriumvir(Client):
                     attempts.begin(transaction)
                     result = await awaited(work(transaction, *args, **kwargs))
             except Exception as error:
-                await self._run(attempts.wait_after(error))
+                await run_async(attempts.wait_after(error))
             else:
                 return result
 
@@ -159,13 +162,13 @@ class AsyncTriumvir(Client):
         self, first_attempt: str | None = None, *, databases: Sequence[str] = ()
     ) -> AsyncIterator[AsyncTransaction]:
         """One attempt: a block whose work is committed at its end. After `Conflict`, the caller can try it again."""
-        if outer := await self._run(self._outer(can_wait=True)):
-            with outer._state.watch("a nested transaction"):
-                outer._state.expected |= named(databases)
+        if outer := await run_async(self._outer(can_wait=True)):
+            with outer._state.watch(NESTED):
+                outer._state.databases.expected |= named(databases)
                 yield AsyncTransaction(self, outer)
             return
         async with self._attempt(first_attempt) as transaction:
-            transaction._state.expected |= named(databases)
+            transaction._state.databases.expected |= named(databases)
             yield transaction
 
     def saga(
@@ -184,6 +187,7 @@ class AsyncTriumvir(Client):
         the kind `history`. `at_once` and `per_second` limit the attempts of all workers together.
         """
         from .sagas.aio import AsyncSaga
+        from .sagas.plan import Plan
 
         return AsyncSaga(self, Plan(kind, within, version, history, at_once, per_second, is_async=True))
 
@@ -199,11 +203,11 @@ class AsyncTriumvir(Client):
 
         The cluster forgets the outcome after an hour. Then the answer is `expired`.
         """
-        return await self._run(self._cluster.abort(txn, participants, self._cluster.patience))
+        return await run_async(self._cluster.abort(txn, participants, self._cluster.patience))
 
     @asynccontextmanager
     async def _attempt(self, first_attempt: str | None) -> AsyncIterator[AsyncTransaction]:
-        transaction = AsyncTransaction(self, await self._run(self._new(first_attempt)))
+        transaction = AsyncTransaction(self, await run_async(self._new(first_attempt)))
         async with self._calling_hooks(transaction), self._committing(transaction):
             yield transaction
 
@@ -222,31 +226,11 @@ class AsyncTriumvir(Client):
         try:
             with inside(transaction):
                 yield
-            await self._run(self._commit(transaction))
+            await run_async(self._commit(transaction))
         except BaseException as error:
             transaction._state.stop()
-            await clean_up(self._run(self._give_up(transaction, error)), error)
+            await clean_up(run_async(self._give_up(transaction, error)), error)
             raise
-
-    @asynccontextmanager
-    async def _visit(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
-        with visit:
-            async with self._branch(visit, connection) as opened:
-                yield opened
-
-    @asynccontextmanager
-    async def _branch(self, visit: Visit, connection: AbstractAsyncContextManager[C]) -> AsyncIterator[C]:
-        async with connection as opened:
-            visit.opened(connection, opened)
-            branch = drivers.branch(opened, visit, (await self._run(self._cluster.check(visit.participant))).kind)
-            async with branch.async_block():
-                if visit.once or visit.inside_once:
-                    await self._run(claim(branch, self._cluster))
-                branch.hand_over()
-                yield opened
-
-    async def _run(self, steps: Steps[R]) -> R:
-        return await run_async(steps)
 
 
 async def awaited(result: Awaitable[R]) -> R:

@@ -9,22 +9,23 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import Any
 
-from .arguments import Arguments
-from .attempts import Attempts
-from .connections import Connections
-from .context import Entry, around, check_joins
-from .credentials import Credentials
-from .drivers.inbox import count_abort
+from .cluster.connections import Connections
+from .cluster.credentials import Credentials
+from .cluster.exchange import ABORT_PATIENCE, Cluster
+from .cluster.requests import Requests
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
-from .exchange import ABORT_PATIENCE, Cluster
 from .ids import checked_id, checked_name
 from .registered import held, sources
 from .registered.independent import independent
-from .sagas.release import release, trace
-from .sagas.requests import Requests
+from .sql.inbox import count_abort
 from .steps import Pause, Steps
-from .transaction import Branches, Phase, State
-from .visit import Terms
+from .transactions.arguments import Arguments
+from .transactions.attempts import Attempts
+from .transactions.branches import Branches
+from .transactions.context import Entry, around, check_joins
+from .transactions.release import release, trace
+from .transactions.state import Phase, State
+from .transactions.terms import Terms
 
 log = logging.getLogger("triumvir")
 
@@ -104,7 +105,7 @@ class Client:
         first_attempt = first_attempt and checked_id(first_attempt)
         txn, state = (yield from self._cluster.draw()), self._state()
         # An earlier attempt may have failed because its PREPARE was slow.
-        state.may_be_prompt = not first_attempt
+        state.commit.may_be_prompt = not first_attempt
         return Branches(txn, first_attempt or txn, {}, {}, state)
 
     def _foreign(self, txn: str) -> Branches:
@@ -142,35 +143,35 @@ class Client:
         except Error as error:
             state.phase = "unknown" if isinstance(error, Unknown) else "aborted"
             if isinstance(error, Refused) and error.answer.get("code") == "TV0012":
-                state.malformed = error.answer.get("detail") or ""
+                state.commit.malformed = error.answer.get("detail") or ""
             # After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
             if isinstance(error, Conflict) or (isinstance(error, Unknown) and not error.answer):
-                state.needs_abort = False
+                state.commit.needs_abort = False
             raise_if_taken_for_dead(state, error)
             raise
         state.phase = "committed"
 
     def _start_sagas(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
-        for name, input in state.starts:
-            state.may_be_bound = True
+        for name, input in state.commit.starts:
+            state.commit.may_be_bound = True
             try:
                 saga = yield from self._sagas.start(name, input, transaction.id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the start of {name} had no answer") from error
-            if saga["transaction"] == transaction.id and not (transaction.parts or state.held):
-                state.report = state.report or NO_RESULT
+            if saga["transaction"] == transaction.id and not (transaction.parts or state.databases.held):
+                state.commit.report = state.commit.report or NO_RESULT
 
     def _send_signals(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
-        for signal in state.signals:
-            state.may_be_bound = True
+        for signal in state.commit.signals:
+            state.commit.may_be_bound = True
             try:
                 yield from self._sagas.signal(signal, transaction.id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the signal for {signal.saga} had no answer") from error
-            if not (transaction.parts or state.held):
-                state.report = state.report or NO_RESULT
+            if not (transaction.parts or state.databases.held):
+                state.commit.report = state.commit.report or NO_RESULT
 
     def _give_up(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""
@@ -179,13 +180,15 @@ class Client:
             yield from held.abandon_all(state)
             if state.phase in ("committing", "committed"):
                 yield from self._find_outcome(transaction, error)
-            elif state.may_be_bound or (state.needs_abort and (state.prepared or transaction.prepared())):
-                if state.before_abort:
-                    yield from state.before_abort()
+            elif state.commit.may_be_bound or (
+                state.commit.needs_abort and (state.databases.prepared or transaction.prepared())
+            ):
+                if state.step.before_abort:
+                    yield from state.step.before_abort()
                 with suppress(Error):
                     yield from self._abort(transaction, error)
         finally:
-            for fate in state.fates:
+            for fate in state.databases.fates:
                 fate.is_rolled_back |= state.phase != "committed"
 
     def _find_outcome(self, transaction: Branches, error: BaseException) -> Steps[None]:
@@ -195,7 +198,11 @@ class Client:
             with suppress(Error):
                 if state.phase == "committing":
                     state.phase = PHASES[(yield from self._abort(transaction, error))]
-                    if state.phase == "committed" and (state.events or state.hooks) and not state.step_millis:
+                    if (
+                        state.phase == "committed"
+                        and (state.after.events or state.after.hooks)
+                        and not state.step.millis
+                    ):
                         # The hooks need the results, and rows that are visible. Only this answer waits for those.
                         yield from self._cluster.commit(transaction, ABORT_PATIENCE)
         finally:
@@ -228,10 +235,10 @@ class Client:
 
     def _abort(self, transaction: Branches, error: BaseException) -> Steps[str]:
         state = transaction._state
-        own, step = state.prepared, release(state, error) if state.step_millis else None
+        own, step = state.databases.prepared, release(state, error) if state.step.millis else None
         # If this word is lost, the work is done again.
         patience = self._cluster.patience if step and "stuck" in step else ABORT_PATIENCE
-        traceback = trace(error) if step and state.has_lease and not step.keys() & {"refused", "later"} else None
+        traceback = trace(error) if step and state.step.has_lease and not step.keys() & {"refused", "later"} else None
         named = sorted({*own, *transaction.prepared()})
         try:
             return (yield from self._cluster.abort(transaction.id, named, patience, step, traceback))
@@ -246,8 +253,8 @@ def raise_if_taken_for_dead(state: State, error: BaseException) -> None:
     """The cluster, another delivery or another start may have aborted it for being slow. A retry can succeed."""
     if not (isinstance(error, Refused) and error.answer.get("cause") and not error.participant):
         return
-    state.is_late = state.is_prompt
-    if type(error) is Refused and (state.is_prompt or state.once or state.starts or state.signals):
+    state.commit.is_late = state.commit.is_prompt
+    if type(error) is Refused and (state.commit.is_prompt or state.once or state.commit.starts or state.commit.signals):
         if state.once:
             count_abort(state.once[1])
         raise Conflict(str(error), error.answer) from None

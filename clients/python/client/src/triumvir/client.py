@@ -6,19 +6,20 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
-from . import drivers
+from . import passed
 from .base import Client
-from .context import inside
-from .decorating import Work, check_function, finished
-from .drivers.inbox import claim
-from .exchange import Outcome
+from .borrowed import blocks
+from .borrowed.branch import Loan
+from .cluster.data import Duration
+from .cluster.exchange import Outcome
 from .receiving import Once
 from .registered.block import REGISTERED, Block
-from .sagas.data import Duration
-from .sagas.plan import Plan
-from .steps import Steps, run
-from .transaction import Branches, Isolation
-from .visit import Lock, Terms, Visit, named
+from .steps import run
+from .transactions.branches import Branches
+from .transactions.context import inside
+from .transactions.decorating import Work, check_function, finished
+from .transactions.state import NESTED, Isolation
+from .transactions.terms import Lock, Terms, named
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -87,13 +88,13 @@ class Transaction(Branches):
         """
         client = self._client
         if connection is not REGISTERED:
-            return client._visit(Visit(self, participant, isolation, savepoint, once, lock), connection)
+            return blocks.block(Loan(self, participant, isolation, savepoint, once, lock), connection, passed.known)
         terms = Terms(self, participant, isolation, savepoint, once, lock)
         return Block(terms, client._hold, is_async=False)._entered()
 
     def run(self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls a function in another thread, so that its nested calls join this transaction."""
-        with self._state.watch("a nested transaction"), inside(self):
+        with self._state.watch(NESTED), inside(self):
             return finished(function(*args, **kwargs))
 
     def on_commit(self, function: Callable[[], object]) -> None:
@@ -145,7 +146,7 @@ class Triumvir(Client):
         such as sending an e-mail, belongs after this. Inside another transaction, the work joins that one.
         """
         check_function(work, is_async=False)
-        if self._run(self._outer(can_wait=False)):
+        if run(self._outer(can_wait=False)):
             with self.begin() as transaction:
                 return finished(work(transaction, *args, **kwargs))
         attempts = self._attempts(work, *args, *kwargs.values())
@@ -155,20 +156,20 @@ class Triumvir(Client):
                     attempts.begin(transaction)
                     result = finished(work(transaction, *args, **kwargs))
             except Exception as error:
-                self._run(attempts.wait_after(error))
+                run(attempts.wait_after(error))
             else:
                 return result
 
     @contextmanager
     def begin(self, first_attempt: str | None = None, *, databases: Sequence[str] = ()) -> Iterator[Transaction]:
         """One attempt: a block whose work is committed at its end. After `Conflict`, the caller can try it again."""
-        if outer := self._run(self._outer(can_wait=False)):
-            with outer._state.watch("a nested transaction"):
-                outer._state.expected |= named(databases)
+        if outer := run(self._outer(can_wait=False)):
+            with outer._state.watch(NESTED):
+                outer._state.databases.expected |= named(databases)
                 yield Transaction(self, outer)
             return
         with self._attempt(first_attempt) as transaction:
-            transaction._state.expected |= named(databases)
+            transaction._state.databases.expected |= named(databases)
             yield transaction
 
     def saga(
@@ -186,6 +187,7 @@ class Triumvir(Client):
         New sagas get the steps of the highest `version` that a worker has declared. Each saga that ends starts one of
         the kind `history`. `at_once` and `per_second` limit the attempts of all workers together.
         """
+        from .sagas.plan import Plan
         from .sagas.threads import Saga
 
         return Saga(self, Plan(kind, within, version, history, at_once, per_second, is_async=False))
@@ -202,11 +204,11 @@ class Triumvir(Client):
 
         The cluster forgets the outcome after an hour. Then the answer is `expired`.
         """
-        return self._run(self._cluster.abort(txn, participants, self._cluster.patience))
+        return run(self._cluster.abort(txn, participants, self._cluster.patience))
 
     @contextmanager
     def _attempt(self, first_attempt: str | None) -> Iterator[Transaction]:
-        transaction = Transaction(self, self._run(self._new(first_attempt)))
+        transaction = Transaction(self, run(self._new(first_attempt)))
         with self._calling_hooks(transaction), self._committing(transaction):
             yield transaction
 
@@ -224,27 +226,8 @@ class Triumvir(Client):
         try:
             with inside(transaction):
                 yield
-            self._run(self._commit(transaction))
+            run(self._commit(transaction))
         except BaseException as error:
             transaction._state.stop()
-            self._run(self._give_up(transaction, error))
+            run(self._give_up(transaction, error))
             raise
-
-    @contextmanager
-    def _visit(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
-        with visit, self._branch(visit, connection) as opened:
-            yield opened
-
-    @contextmanager
-    def _branch(self, visit: Visit, connection: AbstractContextManager[C]) -> Iterator[C]:
-        with connection as opened:
-            visit.opened(connection, opened)
-            branch = drivers.branch(opened, visit, self._run(self._cluster.check(visit.participant)).kind)
-            with branch.block():
-                if visit.once or visit.inside_once:
-                    self._run(claim(branch, self._cluster))
-                branch.hand_over()
-                yield opened
-
-    def _run(self, steps: Steps[R]) -> R:
-        return run(steps)

@@ -7,11 +7,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from .cluster.data import ENCODER, KEEP, Key, saga_name, signal_id, word, written
+from .cluster.sending import trace_context
 from .errors import Malformed
 from .ids import NAME
 from .messages import ALLOWED, NEEDED, wrong_message
-from .sagas.data import ENCODER, KEEP, Key, saga_name, signal_id, word, written
-from .sending import trace_context
 from .steps import Steps, run, run_async
 from .values import encoded, write
 

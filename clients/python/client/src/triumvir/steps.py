@@ -184,3 +184,10 @@ def drop(unused: object) -> None:
     """Spares the user a warning about a coroutine that was never awaited."""
     if inspect.iscoroutine(unused):
         unused.close()
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None

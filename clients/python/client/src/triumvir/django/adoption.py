@@ -13,11 +13,11 @@ from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, Error, connections
 
+from ..borrowed.branch import Loan
 from ..client import Transaction
-from ..context import around
 from ..errors import NotPrepared
 from ..registered.independent import has_left, is_independent
-from ..visit import Visit
+from ..transactions.context import around
 from . import demoted
 from .engines import is_ours, redirect, usual, wrapping
 from .errors import make_database_error
@@ -162,9 +162,9 @@ class Adopted(Scope):
                 usual(self._host, "close")()
             raise
 
-    def _opened(self, connection: Any, visit: Visit) -> AbstractContextManager[Any]:
-        visit.is_adopted = connection is self._host
-        return hosting(connection, visit) if visit.is_adopted else super()._opened(connection, visit)
+    def _opened(self, connection: Any, terms: Loan) -> AbstractContextManager[Any]:
+        terms.is_adopted = connection is self._host
+        return hosting(connection, terms) if terms.is_adopted else super()._opened(connection, terms)
 
     def _wrapping(self, connection: Any, wrapper: Callable[..., Any]) -> Any:
         """The end of an `execute_wrapper` around the first block would remove the wrong entry."""
@@ -172,7 +172,7 @@ class Adopted(Scope):
 
 
 @contextmanager
-def hosting(host: Any, visit: Visit) -> Iterator[Any]:
+def hosting(host: Any, terms: Loan) -> Iterator[Any]:
     try:
         yield host.connection
     except Exception as error:
@@ -181,4 +181,4 @@ def hosting(host: Any, visit: Visit) -> Iterator[Any]:
     # After the PREPARE, this only tells Django. With the fake, it commits.
     usual(host, "commit")()
     # Django then calls the host's functions for `on_commit`. All others may use the connection, too.
-    visit.transaction._state.hooks.insert(0, functools.partial(host.set_autocommit, True))
+    terms.transaction._state.after.hooks.insert(0, functools.partial(host.set_autocommit, True))

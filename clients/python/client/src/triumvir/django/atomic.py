@@ -13,11 +13,11 @@ from django.db import connections
 from django.db.transaction import TransactionManagementError
 
 from ..client import Transaction
-from ..decorating import check_function, finished
 from ..receiving import Once
 from ..registered.independent import has_left
-from ..transaction import Isolation
-from ..visit import Lock
+from ..transactions.decorating import check_function, finished
+from ..transactions.state import Isolation
+from ..transactions.terms import Lock
 from .adoption import adopt, find_host
 from .retries import Retries
 from .scope import RolledBack, Scope

@@ -11,10 +11,10 @@ from typing import Any
 from django.conf import settings
 from django.db import connections
 
-from ..context import around
 from ..errors import NotPrepared
 from ..registered.independent import has_left
-from ..transaction import State
+from ..transactions.context import around
+from ..transactions.state import State
 from .engines import wrappers
 from .settings import participants
 

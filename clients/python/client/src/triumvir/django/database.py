@@ -10,12 +10,13 @@ from typing import Any
 
 from django.db.transaction import TransactionManagementError
 
-from ..drivers import mysql
-from ..drivers.branch import CLOSED
-from ..drivers.snapshot import Snapshot, hidden
-from ..drivers.statements import classify
+from ..borrowed import blocks, mysql
+from ..borrowed.branch import Loan
+from ..borrowed.snapshot import Snapshot, hidden
+from ..sql import xa
+from ..sql.mistakes import CLOSED
+from ..sql.scanner import classify
 from ..steps import run
-from ..visit import Visit
 from . import demoted, hooks
 from .engines import end_session, enter, keep_session, present, redirect
 from .spans import until_decision
@@ -31,21 +32,21 @@ NOT_COVERED = "the transaction around it has begun without this database"
 
 
 @contextmanager
-def visiting(connection: Any, opening: Any, visit: Visit, client: Any, wrap: Callable[..., Any]) -> Iterator[None]:
+def borrowing(connection: Any, opening: Any, terms: Loan, wrap: Callable[..., Any]) -> Iterator[None]:
     """The branch. The errors of its own statements get Django's classes, as those of a commit do."""
-    visit.is_managed = visit.is_closed_after = True
-    block = client._visit(visit, opening)
+    terms.is_managed = terms.is_closed_after = True
+    block = blocks.block(terms, opening)
     with connection.wrap_database_errors:
         block.__enter__()
     try:
         with ExitStack() as changes:
-            redirect(changes, connection, close=functools.partial(close, present(connection, "close"), visit))
-            assert visit.branch
-            keep_session(changes, connection, visit.branch.refuse)
-            if visit.branch.snapshot:
-                changes.enter_context(wrap(connection, functools.partial(shown, visit.branch.snapshot)))
-            elif isinstance(visit.branch, mysql.Mysql) and not visit.once:
-                changes.enter_context(wrap(connection, isolating(visit.branch)))
+            redirect(changes, connection, close=functools.partial(close, present(connection, "close"), terms))
+            assert terms.branch
+            keep_session(changes, connection, terms.branch.refuse)
+            if terms.branch.snapshot:
+                changes.enter_context(wrap(connection, functools.partial(shown, terms.branch.snapshot)))
+            elif isinstance(terms.branch, mysql.Mysql) and not terms.once:
+                changes.enter_context(wrap(connection, isolating(terms.branch)))
             yield
     except BaseException as error:
         block.__exit__(type(error), error, error.__traceback__)
@@ -55,11 +56,11 @@ def visiting(connection: Any, opening: Any, visit: Visit, client: Any, wrap: Cal
 
 
 @contextmanager
-def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> Iterator[Any]:
+def opened(connection: Any, atomic: Any, terms: Loan, refusal: str | None) -> Iterator[Any]:
     """The driver's connection in a block of Django's `atomic`. For other libraries, it ends after the decision."""
     is_nested = connection.in_atomic_block
     why = f"{connection.alias}: {NESTED.format(refusal or NOT_COVERED)}"
-    if is_nested and not visit.is_fake:
+    if is_nested and not terms.is_in_test:
         raise RuntimeError(why)
     if refusal and in_own_block(connection):
         # No error: the test itself may have opened that block.
@@ -67,16 +68,16 @@ def opened(connection: Any, atomic: Any, visit: Visit, refusal: str | None) -> I
     if not is_nested and not connection.get_autocommit():
         raise TransactionManagementError("triumvir.django.atomic needs autocommit, which is off for this connection")
     with ExitStack() as stack:
-        if not visit.is_fake:
+        if not terms.is_in_test:
             stack.callback(demoted.leave, connection)
             stack.push(lambda _, error, __: demoted.note(connection, error))
-            stack.enter_context(until_decision(connection, visit.state))
+            stack.enter_context(until_decision(connection, terms.state))
         changes = stack.enter_context(ExitStack())
         enter(stack, connection, atomic)
         yield connection.connection
         if not is_nested:
-            visit.transaction._state.hooks.insert(0, hooks.take(connection))
-        if getattr(connection, "mysql_is_mariadb", False) and not visit.is_fake:
+            terms.transaction._state.after.hooks.insert(0, hooks.take(connection))
+        if getattr(connection, "mysql_is_mariadb", False) and not terms.is_in_test:
             # A connection that is closed inside the block would look like a rollback.
             redirect(changes, connection, commit=lambda: end_session(connection), set_autocommit=lambda _: None)
 
@@ -103,7 +104,7 @@ def isolating(branch: mysql.Mysql) -> Callable[..., Any]:
         is_first, is_unused = is_unused, False
         if is_first and isinstance(sql, str) and not params and classify(sql, True).isolates:
             with context["connection"].wrap_database_errors:
-                run(mysql.isolate(branch.sql, branch.ask, branch.note, sql))
+                run(xa.isolate(branch.sql, branch.ask, branch.note, sql))
             branch.check()
             sql = "DO 0"
         return execute(sql, params, many, context)
@@ -111,9 +112,9 @@ def isolating(branch: mysql.Mysql) -> Callable[..., Any]:
     return wrapper
 
 
-def close(usual: Any, visit: Visit) -> None:
+def close(usual: Any, terms: Loan) -> None:
     """The connection may go back to a pool."""
-    if visit.branch and not visit.is_fake:
-        visit.branch.note(CLOSED)
-        run(visit.branch.abandon())
+    if terms.branch and not terms.is_in_test:
+        terms.branch.note(CLOSED)
+        run(terms.branch.abandon())
     usual()

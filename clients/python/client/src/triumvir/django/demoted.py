@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from ..attempts import is_read_only
+from ..causes import is_read_only
 
 # For a connection of Django, that of its driver on which a write was refused.
 refused: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()

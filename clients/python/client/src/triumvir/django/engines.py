@@ -12,7 +12,8 @@ from typing import Any
 
 from django.db import Error
 
-from ..drivers.branch import CLOSED, override
+from ..borrowed.branch import override
+from ..sql.mistakes import CLOSED
 from .mixin import BackendMixin
 
 

@@ -20,7 +20,7 @@ from ..registered.driver import Driver
 from ..registered.held import Held
 from ..registered.local import LocalHeld
 from ..steps import Steps, raise_first
-from ..transaction import State
+from ..transactions.state import State
 from . import hooks
 from .atomic import _thread
 from .autocommit import WRITE, check_not_independent, is_inside
@@ -55,7 +55,7 @@ class Django(Driver):
 
     def __init__(self, held: Held) -> None:
         self.held, self.alias, self.wrapper = held, held.source, connections[held.source]
-        if not (held.visit.is_fake or transaction.get_autocommit(self.alias)):
+        if not (held.terms.is_in_test or transaction.get_autocommit(self.alias)):
             raise NotPrepared(f"{self.alias}: a local step needs autocommit, which is off for this connection")
         self.atomic, self.watching, self.is_committed = ExitStack(), ExitStack(), False
         self.is_outermost = not self.wrapper.in_atomic_block
@@ -87,7 +87,7 @@ class Django(Driver):
         redirect(self.watching, self.wrapper, on_commit=on_commit)
         self.watching.enter_context(wrapping(self.wrapper, shown))
         keep_session(self.watching, self.wrapper, self.held.watch.refuse)
-        _thread.scope = LocalScope(Transaction(client(), self.held.visit.transaction), self.wrapper)
+        _thread.scope = LocalScope(Transaction(client(), self.held.terms.transaction), self.wrapper)
         self.watching.callback(setattr, _thread, "scope", None)
         return self.wrapper
 
@@ -105,14 +105,14 @@ class Django(Driver):
     def release(self, close: bool) -> None:
         self.watching.close()
         state = self.held.state
-        if state.local:
+        if state.databases.local:
             # Caches must invalidate before the next step. But the report must not wait for the application's hooks.
-            state.hooks.insert(0, hooks.take(self.wrapper))
-        if state.local and (self.is_committed or (isinstance(self.held, LocalHeld) and self.held.is_visible)):
+            state.after.hooks.insert(0, hooks.take(self.wrapper))
+        if state.databases.local and (self.is_committed or (isinstance(self.held, LocalHeld) and self.held.is_visible)):
             try:
                 self.end(close)
             except Exception as error:
-                state.endings.append(functools.partial(raise_first, [error]))
+                state.after.endings.append(functools.partial(raise_first, [error]))
         else:
             transaction.set_rollback(True, self.alias)
             self.end(close)
@@ -121,7 +121,7 @@ class Django(Driver):
         try:
             self.atomic.close()
         finally:
-            if close and not self.held.visit.is_fake:
+            if close and not self.held.terms.is_in_test:
                 # Django's own `close` would give the session back to a pool.
                 self.bare.close()
                 self.wrapper.close()
@@ -150,8 +150,8 @@ def refusing_other_writes(step: State, own: object) -> Iterator[None]:
         if isinstance(sql, str) and WRITE.match(sql) and is_inside(step):
             why = (
                 f"Django would commit this write at {more[-1]['connection'].alias} outside the local step at "
-                f"{step.local}, and again in each retry: give it a step of its own. For work that is separate, use "
-                "`independent()`"
+                f"{step.databases.local}, and again in each retry: give it a step of its own. For work that is "
+                "separate, use `independent()`"
             )
             step.doom(why)
             raise NotPrepared(why)

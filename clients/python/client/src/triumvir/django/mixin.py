@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 from weakref import WeakSet
 
-from ..drivers.subclasses import checking
+from ..borrowed.subclasses import checking
 from . import demoted
 
 

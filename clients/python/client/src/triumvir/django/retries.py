@@ -16,7 +16,7 @@ from django.db.models import Model, signals
 
 from ..errors import NotPrepared
 from ..registered.independent import has_left
-from ..transaction import State
+from ..transactions.state import State
 from .autocommit import WRITE
 from .engines import is_ours, usual, wrapping
 from .scope import Scope
@@ -111,7 +111,7 @@ def watched(scope: Scope, was_in_block: bool, execute: Callable[..., Any], sql: 
 
 
 def note_lasting(state: State, alias: str) -> None:
-    state.lasting = f"its write at {alias} is not part of the transaction, and would be done twice"
+    state.retry.lasting = f"its write at {alias} is not part of the transaction, and would be done twice"
 
 
 def before_save(instance: Any, using: str, **_: object) -> None:

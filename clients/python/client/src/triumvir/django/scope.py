@@ -12,16 +12,18 @@ from typing import Any
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.transaction import atomic as django_atomic
 
+from ..borrowed.branch import Branch, Loan
 from ..client import Transaction
-from ..drivers.branch import CLOSED, FAILED, Branch
-from ..drivers.postgres import has_failed
 from ..errors import NotPrepared
 from ..receiving import Once
+from ..sql.drivers import has_failed
+from ..sql.mistakes import CLOSED, FAILED
 from ..steps import Steps, Together, run
-from ..visit import Lock, Visit
+from ..transactions.state import NESTED
+from ..transactions.terms import Lock
 from . import demoted, hooks
 from .autocommit import NOT_INDEPENDENT, check_not_independent
-from .database import NOT_COVERED, opened, visiting
+from .database import NOT_COVERED, borrowing, opened
 from .engines import present, redirect, usual
 from .settings import participant
 from .spans import Span
@@ -90,7 +92,7 @@ class Scope:
         self, aliases: list[str], once: Once | None, lock: Mapping[str, Lock], is_prompt: bool
     ) -> Iterator[None]:
         with self._stack:
-            self.transaction._state.savepoints.append(self._savepoints)
+            self.transaction._state.commit.savepoints.append(self._savepoints)
             self._stack.callback(self._savepoints.clear)
             if once is None:
                 self.enlist(aliases, lock)
@@ -122,8 +124,8 @@ class Scope:
             if has_failed(connection.connection):
                 branch.refuse(FAILED)
         # Inside another transaction, the rest of that may take long. So may the start of a saga, or a signal.
-        is_prompt &= state.may_be_prompt and "a nested transaction" not in state.running
-        is_prompt &= not (state.starts or state.signals)
+        is_prompt &= state.commit.may_be_prompt and NESTED not in state.running
+        is_prompt &= not (state.commit.starts or state.commit.signals)
         if state.failure or (state.once and not is_prompt):
             return
         for connection, branch in self._branches if is_prompt else ():
@@ -154,17 +156,17 @@ class Scope:
             if self.has(connection):
                 raise NotPrepared(f"{connection.alias}: {NOT_INDEPENDENT}")
             name, locks = participant(connection.alias), lock.get(connection.alias, ())
-            if name in self.transaction._state.visited:
+            if name in self.transaction._state.databases.borrowed:
                 with self.transaction._state.watch(f"the block at {name}"):
                     raise ValueError(f"{name}: {SECOND}")
-            visit = Visit(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
-            opening = self._opened(connection, visit)
+            terms = Loan(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
+            opening = self._opened(connection, terms)
             # The functions for `on_commit` belong to a block that is open already, such as that of a TestCase.
             on_commit = functools.partial(self._on_commit, connection, not connection.in_atomic_block)
-            self._stack.enter_context(visiting(connection, opening, visit, self.transaction._client, self._wrapping))
+            self._stack.enter_context(borrowing(connection, opening, terms, self._wrapping))
             self._stack.enter_context(self._wrapping(connection, self._execute))
-            if visit.branch and not visit.is_fake:
-                self._branches.append((connection, visit.branch))
+            if terms.branch and not terms.is_in_test:
+                self._branches.append((connection, terms.branch))
             self._stack.callback(self._end_spans)
             for point in self._savepoints.values():
                 point.others.append(savepoint_of(connection))
@@ -181,8 +183,8 @@ class Scope:
         for point in reversed(self._savepoints.values()):
             point.end_spans(keep=True)
 
-    def _opened(self, connection: Any, visit: Visit) -> AbstractContextManager[Any]:
-        return opened(connection, block(connection, True, self._durable, self._from_testcase), visit, self.refusal)
+    def _opened(self, connection: Any, terms: Loan) -> AbstractContextManager[Any]:
+        return opened(connection, block(connection, True, self._durable, self._from_testcase), terms, self.refusal)
 
     def _wrapping(self, connection: Any, wrapper: Callable[..., Any]) -> Any:
         return connection.execute_wrapper(wrapper)
@@ -192,7 +194,11 @@ class Scope:
         others = [savepoint_of(one) for one in self._connections if one is not connection and not one.needs_rollback]
         state = self.transaction._state
         self._savepoints[connection.alias, sid] = point = Savepoint(
-            others, {**self.transaction.parts}, len(state.hooks), len(state.starts), len(state.signals)
+            others,
+            {**self.transaction.parts},
+            len(state.after.hooks),
+            len(state.commit.starts),
+            len(state.commit.signals),
         )
         point.begin_spans()
         return sid
@@ -292,9 +298,9 @@ class Scope:
             return
         transaction.parts.clear()
         transaction.parts.update(point.parts)
-        del transaction._state.hooks[point.hooks :]
-        del transaction._state.starts[point.starts :]
-        del transaction._state.signals[point.signals :]
+        del transaction._state.after.hooks[point.hooks :]
+        del transaction._state.commit.starts[point.starts :]
+        del transaction._state.commit.signals[point.signals :]
 
     def _execute(self, execute: Callable[..., Any], *args: Any) -> Any:
         connection = args[-1]["connection"]

@@ -14,8 +14,8 @@ from typing import Any
 from django.db import connections
 from django.db.transaction import Atomic
 
-from ..context import runner
-from ..transaction import State
+from ..transactions.context import runner
+from ..transactions.state import State
 from .autocommit import WRITE
 from .engines import wrapping
 
@@ -89,5 +89,5 @@ def until_decision(connection: Any, state: State) -> Iterator[None]:
     except BaseException:
         span.end(keep=False)
         raise
-    state.endings.append(end)
+    state.after.endings.append(end)
     watching.enter_context(wrapping(connection, watched))

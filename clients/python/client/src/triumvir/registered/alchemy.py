@@ -18,13 +18,13 @@ from sqlalchemy import Connection, Engine, QueuePool, event, exc
 from sqlalchemy.orm import Session
 
 from .. import background
-from ..context import Runner, check_stray, runner
-from ..drivers import objects
-from ..drivers.alchemy import KINDS, ROLLED_BACK
-from ..drivers.branch import CLOSED, COMMITTED, FAILED, first_value
-from ..drivers.events import hold_back
-from ..drivers.statements import may_write
+from ..sql.drivers import KINDS, first_value
+from ..sql.events import hold_back
+from ..sql.mistakes import CLOSED, COMMITTED, FAILED, SESSION_ROLLED_BACK
+from ..sql.scanner import may_write
 from ..steps import Steps, Wait, run
+from ..transactions import objects
+from ..transactions.context import Runner, check_stray, runner
 from .block import BUSY, Block
 from .driver import Driver, needs_begin
 
@@ -66,7 +66,7 @@ def watched_engine(participant: str, source: Any) -> tuple[Any, Engine]:
         event.listen(engine, "after_cursor_execute", after)
         event.listen(engine, "handle_error", failed)
         event.listen(engine, "commit", lambda connection: ending(connection, COMMITTED))
-        event.listen(engine, "rollback", lambda connection: ending(connection, ROLLED_BACK))
+        event.listen(engine, "rollback", lambda connection: ending(connection, SESSION_ROLLED_BACK))
     names[engine].add(participant)
     return given, engine
 
@@ -134,7 +134,7 @@ class HeldConnection(Connection):
         if begun := self.driver.innermost():
             begun.rollback()
         else:
-            self.driver.watch.note(ROLLED_BACK)
+            self.driver.watch.note(SESSION_ROLLED_BACK)
 
     def close(self) -> None:
         self.driver.watch.note(CLOSED)
@@ -179,14 +179,14 @@ class HeldSession(Session):
         elif how == "commit":
             self.flush()
         else:
-            driver.watch.note(ROLLED_BACK)
+            driver.watch.note(SESSION_ROLLED_BACK)
 
 
 @functools.cache
 def held_session(usual: type[Session]) -> type[HeldSession]:
     """Keeps the methods and the events of the application's class."""
     made: type[HeldSession] = type(usual.__name__, (usual, HeldSession) if usual is not Session else (HeldSession,), {})
-    event.listen(made, "after_flush", lambda session, _: objects.note_flush(session, session.driver.held.visit.fate))
+    event.listen(made, "after_flush", lambda session, _: objects.note_flush(session, session.driver.held.terms.fate))
     event.listen(made, "before_attach", refuse_stale)
     event.listen(made, "after_begin", watch_other)
     return made
@@ -301,15 +301,15 @@ class Alchemy(Driver):
 
     def before_statement(self, text: str, values: Any) -> str:
         held = self.held
-        # This caller still has the turn if a listener of the application has stopped its last statement.
-        if self.sender != runner() and not held.turn.acquire(blocking=False):
+        # This caller still has the mutex if a listener of the application has stopped its last statement.
+        if self.sender != runner() and not held.mutex.acquire(blocking=False):
             self.watch.check_open()
             self.watch.refuse(BUSY)
         self.sender, self.is_in_event = None, True
         try:
             text = run(self.watch.before(text, held.blocks[-1] if held.blocks else self, values))
         except BaseException:
-            held.turn.release()
+            held.mutex.release()
             raise
         finally:
             self.is_in_event = False
@@ -321,7 +321,7 @@ class Alchemy(Driver):
     def after_statement(self) -> None:
         if self.sender == runner():
             self.sender = None
-            self.held.turn.release()
+            self.held.mutex.release()
 
     def handle(self, block: Block) -> Any:
         def enter() -> Any:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from typing import Any
 
-from ..attempts import MYSQL_DRIVERS
-from ..drivers.branch import first_value
+from ..causes import MYSQL_DRIVERS
+from ..sql.drivers import first_value
 from ..steps import Steps
 from .block import Block
 from .driver import Driver, needs_begin

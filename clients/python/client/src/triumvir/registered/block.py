@@ -9,12 +9,12 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from types import TracebackType
 from typing import Any
 
-from ..attempts import causes, has_any
-from ..context import inside
-from ..drivers.branch import mistake_behind
+from ..causes import causes, has_any
 from ..errors import NotPrepared
+from ..sql.mistakes import mistake_behind
 from ..steps import Pause, Steps, clean_up, result_of, run, run_async
-from ..visit import Terms
+from ..transactions.context import inside
+from ..transactions.terms import Terms
 from .driver import Driver
 from .held import POLL, Held, abandon_all, prepare_all
 from .savepoints import Point, Span
@@ -28,8 +28,8 @@ BUSY = (
     "another thread or task has a block there, and this library's connection cannot serve two. Let their blocks run "
     "one after the other"
 )
-# For how long a block waits for its turn, if it may be what the other one waits for.
-TURN_TIMEOUT = 5.0
+# For how long a block waits for the connection, if it may be what the other one waits for.
+BUSY_TIMEOUT = 5.0
 
 _leaving = threading.Lock()
 
@@ -73,27 +73,27 @@ class Block:
                 self._watch.failed(error)
                 raise
 
-        return self._in_turn(steps())
+        return self._exclusively(steps())
 
-    def _in_turn(self, steps: Steps[Any]) -> Steps[Any]:
-        yield from self._held.take_turn()
+    def _exclusively(self, steps: Steps[Any]) -> Steps[Any]:
+        yield from self._held.take_mutex()
         self._held.sender = threading.get_ident()
         try:
             self._check()
             return (yield from steps)
         finally:
             self._held.sender = None
-            self._held.turn.release()
+            self._held.mutex.release()
 
     def _between_statements(self, call: Callable[[], Any]) -> Any:
         """For what uses the connection without a statement. The values of this thread's own statement may call it."""
         if self._held.sender == threading.get_ident():
             return call()
-        run(self._held.take_turn())
+        run(self._held.take_mutex())
         try:
             return call()
         finally:
-            self._held.turn.release()
+            self._held.mutex.release()
 
     def _check(self) -> None:
         self._watch.check_open()
@@ -104,11 +104,11 @@ class Block:
         terms, name = self._terms, self._terms.participant
         new = hold(terms)
         new.is_async = self._is_async
-        held = self._state.held.setdefault(name, new)
+        held = self._state.databases.held.setdefault(name, new)
         if held is not new:
             if type(new.source) is not type(held.source):
                 raise ValueError(f"{name}: two clients in one transaction have registered it with different libraries")
-            if terms.isolation not in (None, held.visit.isolation):
+            if terms.isolation not in (None, held.terms.isolation):
                 raise ValueError(f"{name}: only the first block at a database can choose the isolation level")
             if terms.once:
                 raise ValueError(f"{name}: only the first block at a database can have `once`")
@@ -168,8 +168,8 @@ class Block:
                     savepoint = Savepoint(self, is_transaction=False)
                     yield savepoint.start()
                     self._savepoint = savepoint
-            for statement in terms.lock if terms is not held.visit else ():
-                yield from self._in_turn(self._lock(statement))
+            for statement in terms.lock if terms is not held.terms else ():
+                yield from self._exclusively(self._lock(statement))
             handle = yield from result_of(driver.handle(self))
         except BaseException as error:
             self._watch.note(f"a block could not begin: {error!r}", error)
@@ -183,7 +183,7 @@ class Block:
     def _wait_for_others(self, driver: Driver) -> Steps[None]:
         held, began = self._held, time.monotonic()
         while True:
-            yield from held.take_turn()
+            yield from held.take_mutex()
             try:
                 if driver.is_concurrent or all(block._covers_caller() for block in held.blocks):
                     self._watch.check()
@@ -191,9 +191,11 @@ class Block:
                     held.blocks.append(self)
                     return
             finally:
-                held.turn.release()
-            others = [block for other in [*self._state.held.values()] if other is not held for block in other.blocks]
-            timeout = TURN_TIMEOUT if any(block._covers_caller() for block in others) else self._state.cluster.patience
+                held.mutex.release()
+            others = [
+                block for other in [*self._state.databases.held.values()] if other is not held for block in other.blocks
+            ]
+            timeout = BUSY_TIMEOUT if any(block._covers_caller() for block in others) else self._state.cluster.patience
             if time.monotonic() > began + timeout:
                 self._watch.refuse(BUSY)
             yield Pause(POLL)
@@ -229,13 +231,13 @@ class Block:
         finally:
             if self._is_last_of_service():
                 yield from abandon_all(state)
-                for name in state.held.keys() - self._terms.transaction.parts.keys():
-                    state.held.pop(name).visit.fate.is_rolled_back = True
+                for name in state.databases.held.keys() - self._terms.transaction.parts.keys():
+                    state.databases.held.pop(name).terms.fate.is_rolled_back = True
         chain = list(causes(error))
         if (
             isinstance(error, Exception)
             and not isinstance(error, NotPrepared)
-            and has_any(chain, state.database_errors)
+            and has_any(chain, state.retry.database_errors)
         ):
             for mistake in filter(None, (mistake_behind(cause, is_ending=False) for cause in chain)):
                 watch.note(mistake, error)
@@ -259,7 +261,7 @@ class Block:
         if self._state.is_foreign and not self._has_left:
             with _leaving:
                 self._has_left, self._held.left = True, self._held.left + 1
-                self._is_last = all(held.left == held.count for held in [*self._state.held.values()])
+                self._is_last = all(held.left == held.count for held in [*self._state.databases.held.values()])
         return self._is_last
 
 
@@ -302,7 +304,7 @@ class Savepoint:
         return await run_async(self._exit(error))
 
     def _start(self) -> Steps[None]:
-        self._point = yield from self._block._in_turn(self._watch.begin(self._isolation, self._transaction_in))
+        self._point = yield from self._block._exclusively(self._watch.begin(self._isolation, self._transaction_in))
 
     def _end(self, *, keep: bool) -> Steps[None]:
         if not self._point:
@@ -311,7 +313,7 @@ class Savepoint:
             self._watch.check()
         point, self._point = self._point, None
         try:
-            yield from self._block._in_turn(self._watch.end(point, keep=keep))
+            yield from self._block._exclusively(self._watch.end(point, keep=keep))
         except BaseException as error:
             how = "could not be ended" if isinstance(error, Exception) else "was interrupted while it ended"
             self._watch.note(f"an inner transaction {how}", self._watch.failure or error)

@@ -7,9 +7,9 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from ..attempts import MYSQL_DRIVERS, mysql_number
-from ..drivers.branch import CLOSED
-from ..drivers.statements import text_of
+from ..causes import MYSQL_DRIVERS, mysql_number
+from ..sql.mistakes import CLOSED
+from ..sql.scanner import text_of
 from ..steps import Steps
 from .block import Block, Savepoint
 
@@ -94,7 +94,7 @@ class Lock:
         self._lock, self._block = lock, block
 
     def _check(self) -> Any:
-        return self._block._run(self._block._in_turn(self._block._watch.before_unseen()))
+        return self._block._run(self._block._exclusively(self._block._watch.before_unseen()))
 
     def __enter__(self) -> Any:
         self._check()
@@ -178,7 +178,7 @@ class Connection(Proxy):
     def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         block = self._block
         if name in ("begin", "commit", "rollback"):
-            return lambda: block._run(block._in_turn(self._control(name)))
+            return lambda: block._run(block._exclusively(self._control(name)))
         if name in ("close", "terminate", "connect", "reset"):
             return lambda *_, **__: block._run(self._closed()) if inspect.iscoroutinefunction(method) else self._note()
         if name == "ping":

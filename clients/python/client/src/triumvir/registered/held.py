@@ -8,17 +8,17 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
-from ..attempts import causes, is_read_only, mysql_number
-from ..drivers import abandoned, identity, sql
-from ..drivers.branch import ALREADY_OPEN, mistake_behind
-from ..drivers.inbox import claim
-from ..drivers.mysql import NOTHING_LEFT
-from ..drivers.postgres import is_idle
+from .. import sql
+from ..causes import causes, is_read_only
+from ..cluster.exchange import ABORT_PATIENCE
 from ..errors import Error, NotPrepared
-from ..exchange import ABORT_PATIENCE
+from ..sql import abandoned, identity, xa
+from ..sql.drivers import is_idle
+from ..sql.inbox import take_message
+from ..sql.mistakes import ALREADY_OPEN, mistake_behind
 from ..steps import SHIELD_SECONDS, Pause, Steps, Together, result_of
-from ..transaction import State
-from ..visit import Terms
+from ..transactions.state import State
+from ..transactions.terms import Terms
 from .driver import Driver
 from .waiting import MAY_WAIT, Waiting
 from .watch import Watch
@@ -30,13 +30,13 @@ POLL = 0.001
 
 
 class Held:
-    def __init__(self, visit: Terms, source: Any, connect: Callable[[Held], Steps[Driver]]) -> None:
-        self.visit, self.source, self.state, self.connect = visit, source, visit.state, connect
+    def __init__(self, terms: Terms, source: Any, connect: Callable[[Held], Steps[Driver]]) -> None:
+        self.terms, self.source, self.state, self.connect = terms, source, terms.state, connect
         self.is_async = False
-        visit.is_prompt = self.state.may_be_prompt
-        if visit.is_prompt:
+        terms.is_prompt = self.state.commit.may_be_prompt
+        if terms.is_prompt:
             # The cluster itself soon aborts what a dead consumer leaves.
-            visit.inside_once = None
+            terms.inside_once = None
         self.driver: Driver | None = None
         self.kind: str | None = None
         self.number: int | None = None
@@ -47,7 +47,7 @@ class Held:
         """Those that are open."""
         self.count = self.left = 0
         """How many blocks have entered it, and in a service that has joined, how many have left it."""
-        self.turn = threading.Lock()
+        self.mutex = threading.Lock()
         """Whoever has it may use the connection."""
         self.was_idle, self.has_started, self.has_ended = True, False, False
         self.must_close = False
@@ -55,13 +55,13 @@ class Held:
         self.is_reset = self.is_spent = False
         """Whether the library's transaction has ended, and whether the connection may not be used again."""
         self.sender: int | None = None
-        """The thread that has the turn for a statement."""
+        """The thread that has the mutex for a statement."""
         self.is_abandoned = self.is_forsaken = False
         """Whether the transaction has failed, and whether it has then stopped waiting for the connection."""
 
-    def take_turn(self, seconds: float = float("inf")) -> Steps[bool]:
+    def take_mutex(self, seconds: float = float("inf")) -> Steps[bool]:
         until = time.monotonic() + seconds
-        while not self.turn.acquire(blocking=False):
+        while not self.mutex.acquire(blocking=False):
             if time.monotonic() > until:
                 return False
             yield Pause(POLL)
@@ -69,7 +69,7 @@ class Held:
 
     def open(self) -> Steps[Driver]:
         """Takes the connection and begins the branch, unless another block has done that."""
-        yield from self.take_turn()
+        yield from self.take_mutex()
         try:
             self.watch.check()
             if not self.driver:
@@ -88,30 +88,30 @@ class Held:
                 yield from self.let_go()
             raise
         finally:
-            self.turn.release()
+            self.mutex.release()
 
     def start(self) -> Steps[None]:
-        visit, cluster = self.visit, self.state.cluster
-        self.kind = (yield from cluster.check(visit.participant)).kind
-        statements = (sql.postgres if self.kind == "postgres" else sql.mysql)(visit)
+        terms, cluster = self.terms, self.state.cluster
+        self.kind = (yield from cluster.check(terms.participant)).kind
+        statements = (sql.postgres if self.kind == "postgres" else sql.mysql)(terms)
         self.driver = driver = yield from self.connect(self)
         if self.kind == "postgres" and is_idle(driver.connection) is False:
             self.watch.refuse(ALREADY_OPEN)
-        if (yield from identity.verify(visit, driver.connection, self.ask)):
+        if (yield from identity.verify(terms, driver.connection, self.ask)):
             # The server's `completion_type` could make a plain ROLLBACK begin another transaction.
             yield from result_of(driver.rollback()) if self.kind == "postgres" else self.ask("ROLLBACK AND NO CHAIN")
-        self.number = yield from abandoned.admit(visit.participant, driver.connection, self.ask)
+        self.number = yield from abandoned.admit(terms.participant, driver.connection, self.ask)
         self.sql = statements
         if self.kind == "postgres":
             yield from result_of(driver.begin())
-            is_eager = bool(visit.lock or visit.once or visit.inside_once or not driver.shows_statements)
-            yield from self.send(self.sql.first if is_eager else sql.isolation(visit))
+            is_eager = bool(terms.lock or terms.once or terms.inside_once or not driver.shows_statements)
+            yield from self.send(self.sql.first if is_eager else sql.isolation(terms))
             self.watch.is_guarded = self.watch.has_snapshot = is_eager
         else:
             self.must_close = yield from identity.is_mariadb(driver.connection, self.ask)
             yield from self.send(self.sql.first)
         self.has_started = True
-        yield from claim(self, cluster)
+        yield from take_message(self)
 
     def ask(self, statement: str) -> Steps[str | None]:
         assert self.driver
@@ -121,7 +121,7 @@ class Held:
             found = yield from result_of(self.waiting.shielded(returned) if may_wait else returned)
         except BaseException:
             if may_wait:
-                abandoned.add(self.visit.participant, self.number)
+                abandoned.add(self.terms.participant, self.number)
             raise
         return None if found is None else found.decode() if isinstance(found, bytes) else str(found)
 
@@ -145,21 +145,21 @@ class Held:
         try:
             yield
         except Exception as error:
-            self.state.database_errors.append(error)
+            self.state.retry.database_errors.append(error)
             for mistake in filter(None, (mistake_behind(cause, is_ending=is_ending) for cause in causes(error))):
-                raise NotPrepared(f"{self.visit.participant}: {mistake}") from error
+                raise NotPrepared(f"{self.terms.participant}: {mistake}") from error
             raise
 
     def prepare(self) -> Steps[None]:
         """It may run in another thread or task. Afterwards, the caller gives the connection back."""
-        yield from self.take_turn()
+        yield from self.take_mutex()
         is_prepared = False
         try:
             if self.is_abandoned:
-                raise NotPrepared(f"{self.visit.participant}: the transaction has failed before its PREPARE")
+                raise NotPrepared(f"{self.terms.participant}: the transaction has failed before its PREPARE")
             self.watch.check_whole()
             self.has_ended = True
-            self.visit.preparing()
+            self.terms.preparing()
             with self.own_errors(is_ending=True):
                 yield from self.send(self.last())
             is_prepared = True
@@ -169,11 +169,11 @@ class Held:
                 if self.is_abandoned:
                     yield from self.give_back()
             finally:
-                self.turn.release()
+                self.mutex.release()
         if self.is_forsaken and not self.state.is_foreign:
             # The abort has overtaken this PREPARE, or was never sent.
             with suppress(Error):
-                yield from self.state.cluster.abort(self.visit.txn, self.state.prepared, ABORT_PATIENCE)
+                yield from self.state.cluster.abort(self.terms.txn, self.state.databases.prepared, ABORT_PATIENCE)
 
     def last(self) -> list[str]:
         assert self.driver
@@ -186,23 +186,23 @@ class Held:
     def abandon(self) -> Steps[None]:
         """Rolls back. If a statement of a task that was left behind does not end, it closes the connection."""
         self.has_ended = self.is_abandoned = True
-        has_turn = False
+        has_mutex = False
         try:
-            has_turn = yield from self.take_turn(SHIELD_SECONDS / 2)
+            has_mutex = yield from self.take_mutex(SHIELD_SECONDS / 2)
         finally:
-            self.is_forsaken = not has_turn
+            self.is_forsaken = not has_mutex
             try:
-                if has_turn:
+                if has_mutex:
                     yield from self.let_go()
                 # A PREPARE that is still running gives its connection back itself.
-                elif self.visit.participant not in self.state.prepared:
+                elif self.terms.participant not in self.state.databases.prepared:
                     self.is_spent = True
                     yield from self.give_back()
                 else:
-                    abandoned.add(self.visit.participant, self.number)
+                    abandoned.add(self.terms.participant, self.number)
             finally:
-                if has_turn:
-                    self.turn.release()
+                if has_mutex:
+                    self.mutex.release()
 
     def let_go(self) -> Steps[None]:
         try:
@@ -220,11 +220,11 @@ class Held:
         if self.waiting.left:
             return
         with suppress(Exception):
-            if self.kind == "mariadb" and not is_prepared:
-                yield from self.roll_back_xa()
+            if self.kind == "mariadb" and self.sql.rollback and not is_prepared:
+                yield from xa.roll_back(self.sql, self.ask, self.has_started)
             if not (close and is_prepared):
                 yield from result_of(driver.rollback())
-            self.is_spent = close or (not is_prepared and any(map(is_read_only, [*self.state.database_errors])))
+            self.is_spent = close or (not is_prepared and any(map(is_read_only, [*self.state.retry.database_errors])))
 
     def give_back(self) -> Steps[None]:
         def release(driver: Driver) -> Steps[None]:
@@ -235,53 +235,40 @@ class Held:
         if driver:
             yield from self.waiting.then(release(driver))
 
-    def roll_back_xa(self) -> Steps[None]:
-        if not self.sql.rollback:
-            return
-        end, rollback, restore = self.sql.rollback
-        # Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one.
-        if self.has_started:
-            with suppress(Exception):
-                yield from self.ask(end)
-            try:
-                yield from self.ask(rollback)
-            except Exception as error:
-                if not any(mysql_number(cause) in NOTHING_LEFT for cause in causes(error)):
-                    raise
-        yield from self.ask(restore)
-
 
 def flush_all(state: State) -> Steps[None]:
     """An object may have been changed after its block."""
-    for held in list(state.held.values()):
+    for held in list(state.databases.held.values()):
         if held.driver:
             yield from result_of(held.driver.flush())
 
 
 def prepare_all(state: State) -> Steps[None]:
-    yield from state.reserve.give_back()
-    branches = [held for held in state.held.values() if held.visit.participant not in held.visit.transaction.parts]
+    yield from state.databases.reserve.give_back()
+    branches = [
+        held for held in state.databases.held.values() if held.terms.participant not in held.terms.transaction.parts
+    ]
     for held in branches:
         held.watch.check_whole()
-    if len(branches) > 1 and not branches[0].visit.is_fake:
+    if len(branches) > 1 and not branches[0].terms.is_in_test:
         yield Together([held.prepare() for held in branches])
     else:
         for held in branches:
             yield from held.prepare()
     for held in branches:
         # Here, because what has lent the connection may be bound to this thread or task.
-        if not held.visit.is_fake:
+        if not held.terms.is_in_test:
             yield from held.give_back()
-        held.visit.transaction.parts[held.visit.participant] = held.visit.part(held.kind)
+        held.terms.transaction.parts[held.terms.participant] = held.terms.part(held.kind)
 
 
 def abandon_all(state: State) -> Steps[None]:
-    branches = list(state.held.values())
+    branches = list(state.databases.held.values())
     # From now on, each refuses statements. An interruption must not leave the others with their connections.
     interruption = None
     for held in branches:
         held.has_ended = held.is_abandoned = True
-    for steps in (*(held.abandon() for held in branches), state.reserve.give_back()):
+    for steps in (*(held.abandon() for held in branches), state.databases.reserve.give_back()):
         try:
             yield from steps
         except BaseException as error:

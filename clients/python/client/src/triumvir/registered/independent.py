@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 
-from ..context import Entry, around, inside
 from ..errors import Conflict
 from ..steps import run, run_async
-from ..transaction import State
+from ..transactions.context import Entry, around, inside
+from ..transactions.state import State
 from .held import abandon_all
 
 log = logging.getLogger("triumvir")
@@ -58,7 +58,7 @@ def independent() -> Iterator[None]:
 
 def is_holding(entry: Entry) -> bool:
     state = entry.transaction._state
-    return state.phase == "open" and any(held.driver for held in [*state.held.values()])
+    return state.phase == "open" and any(held.driver for held in [*state.databases.held.values()])
 
 
 @contextmanager
@@ -98,7 +98,7 @@ def limited(entry: Entry) -> Iterator[None]:
 def give_way(entry: Entry) -> None:
     """Rolls back, and gives the connections back."""
     state, task = entry.transaction._state, entry.runner[1]
-    if not any(held.is_async for held in [*state.held.values()]):
+    if not any(held.is_async for held in [*state.databases.held.values()]):
         run(abandon_all(state))
     elif isinstance(task, asyncio.Task):
         asyncio.run_coroutine_threadsafe(run_async(abandon_all(state)), task.get_loop())

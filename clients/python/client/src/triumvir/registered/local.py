@@ -6,10 +6,11 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ..drivers import abandoned, sql
-from ..drivers.branch import ALREADY_OPEN
-from ..drivers.postgres import is_idle
-from ..drivers.standby import Standby
+from .. import sql
+from ..sql import abandoned
+from ..sql.drivers import is_idle
+from ..sql.mistakes import ALREADY_OPEN
+from ..sql.standby import Standby
 from ..steps import Steps, result_of
 from .bare import Mysql
 from .held import Held
@@ -32,10 +33,10 @@ class LocalHeld(Held):
             yield from result_of(driver.rollback())
             self.kind = "postgres" if "PostgreSQL" in str(version) else "mariadb"
         if self.kind not in ("postgres", "mariadb"):
-            raise TypeError(f"{self.visit.participant}: a local step needs PostgreSQL, MariaDB or MySQL: {self.kind}")
+            raise TypeError(f"{self.terms.participant}: a local step needs PostgreSQL, MariaDB or MySQL: {self.kind}")
         if self.kind == "postgres":
             yield from result_of(driver.begin())
-        self.number = yield from abandoned.admit(self.visit.participant, driver.connection, self.ask)
+        self.number = yield from abandoned.admit(self.terms.participant, driver.connection, self.ask)
 
     def start(self) -> Steps[None]:
         yield from self.take()
@@ -52,7 +53,7 @@ class LocalHeld(Held):
 
     def commit(self, marker: str, standby: Standby, confirm: Callable[[], Steps[None]]) -> Steps[None]:
         """Runs the statement, commits, confirms a commit that was not clean, and gives the connection back."""
-        yield from self.take_turn()
+        yield from self.take_mutex()
         try:
             self.watch.check_whole()
             self.has_ended = True
@@ -69,7 +70,7 @@ class LocalHeld(Held):
             finally:
                 yield from self.give_back()
         finally:
-            self.turn.release()
+            self.mutex.release()
 
     @contextmanager
     def changing_session(self) -> Iterator[None]:
@@ -84,7 +85,7 @@ class LocalHeld(Held):
             return [marker, *self.sql.last]
         checks = [sql.CHECK_LOCKS] * (self.watch.has_late_lock or not self.driver.shows_statements)
         # After a stray ROLLBACK, CLOSE fails before the marker could commit by itself.
-        return [*self.watch.guard(), f"CLOSE {sql.guard_name(self.visit)}", *checks, marker, *self.postgres_commit()]
+        return [*self.watch.guard(), f"CLOSE {sql.guard_name(self.terms)}", *checks, marker, *self.postgres_commit()]
 
     def postgres_commit(self) -> list[str]:
         assert self.driver

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..attempts import causes, mysql_number
+from ..causes import causes, mysql_number
 from ..steps import Steps
 from .bare import Bare
 from .held import Held
@@ -18,7 +18,7 @@ def take_away(held: Held) -> Steps[None]:
         return
     held.has_ended = held.is_abandoned = True
     # Another library may be bound to its thread. A running statement ends by itself, and the next one is refused.
-    if not (isinstance(held.driver, Bare) or is_alchemy(held.source)) or not held.turn.acquire(blocking=False):
+    if not (isinstance(held.driver, Bare) or is_alchemy(held.source)) or not held.mutex.acquire(blocking=False):
         return
     try:
         if held.driver and not (yield from is_reading(held)):
@@ -26,7 +26,7 @@ def take_away(held: Held) -> Steps[None]:
             held.watch.has_changed_session = True
             yield from held.let_go()
     finally:
-        held.turn.release()
+        held.mutex.release()
 
 
 def is_reading(held: Held) -> Steps[bool]:

@@ -6,7 +6,7 @@ import itertools
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
-from ..context import Runner, runner
+from ..transactions.context import Runner, runner
 
 # The savepoints and blocks that the running code, or the code that has started it, has opened.
 _opened: ContextVar[tuple[Span, ...]] = ContextVar("triumvir_opened", default=())

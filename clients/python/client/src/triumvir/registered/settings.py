@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from ..drivers.statements import POSTGRES_QUOTED
+from ..sql.scanner import POSTGRES_QUOTED
 
 SET_LOCAL = re.compile(r"(?:^|;)\s*set\s+local\s+(session\s+authorization\b|[\w.]+)")
 # What follows SET LOCAL without being the name of a setting.

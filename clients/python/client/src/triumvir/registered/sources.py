@@ -9,9 +9,9 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from ..context import check_stray
 from ..errors import Conflict
 from ..steps import Pause, Steps, result_of
+from ..transactions.context import check_stray
 from .bare import Bare, driver_for
 from .driver import Driver
 from .taken import unwatch, watched
@@ -103,7 +103,7 @@ def register(participant: str, source: Any) -> Any:
 
 
 def connect(held: Held) -> Steps[Driver]:
-    name, reserve = held.visit.participant, held.state.reserve
+    name, reserve = held.terms.participant, held.state.databases.reserve
     reserve.wanted[name] = held.source
     if reserve.has_run_dry:
         yield from fill_reserve(held)
@@ -119,15 +119,15 @@ def connect(held: Held) -> Steps[Driver]:
 
 
 def fill_reserve(held: Held) -> Steps[None]:
-    state, reserve = held.state, held.state.reserve
-    while not reserve.turn.acquire(blocking=False):
+    state, reserve = held.state, held.state.databases.reserve
+    while not reserve.mutex.acquire(blocking=False):
         yield Pause(0.001)
     try:
         for name in sorted(reserve.missing):
             reserve.spare[name] = yield from wait_for(held, name, reserve.missing[name])
     finally:
         reserve.missing = {}
-        reserve.turn.release()
+        reserve.mutex.release()
         if state.phase != "open":
             # The transaction has not waited for this task.
             yield from reserve.give_back()
@@ -135,9 +135,9 @@ def fill_reserve(held: Held) -> Steps[None]:
 
 def wait_for(held: Held, name: str, source: Any) -> Steps[Driver]:
     state = held.state
-    taken = [other for other, branch in [*state.held.items()] if branch.driver]
-    taken += [*state.reserve.spare, *filter(state.is_open_at, {*state.visited})]
-    is_brief = state.is_retried and not state.reserve.missing and any(other > name for other in taken)
+    taken = [other for other, branch in [*state.databases.held.items()] if branch.driver]
+    taken += [*state.databases.reserve.spare, *filter(state.is_open_at, {*state.databases.borrowed})]
+    is_brief = state.retry.is_possible and not state.databases.reserve.missing and any(other > name for other in taken)
     timeout = POOL_TIMEOUT * random.uniform(0.5, 1) if taken else max(state.cluster.patience, POOL_TIMEOUT)
     try:
         if is_alchemy(source):
@@ -148,7 +148,7 @@ def wait_for(held: Held, name: str, source: Any) -> Steps[Driver]:
     except Exception as error:
         if not is_exhausted(error):
             raise
-        state.reserve.has_run_dry = True
+        state.databases.reserve.has_run_dry = True
         raise Conflict(f"{name}: the pool has no free connection") from error
 
 

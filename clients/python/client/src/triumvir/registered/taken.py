@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any
 
-from ..context import around, check_stray
-from ..drivers.statements import may_write, text_of
+from ..sql.scanner import may_write, text_of
+from ..transactions.context import around, check_stray
 
 # The public attributes with the class of a connection's cursors: that of the psycopgs, and that of the MySQL drivers.
 HOOKS = ("cursor_factory", "cursorclass")
@@ -113,7 +113,7 @@ def checked(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
             is_mysql = hasattr(getattr(target, "connection", None), "cursorclass")
             if name in WITHOUT_TEXT or may_write(text_of(statement, target), is_mysql):
                 # The application may have passed this connection to a block, behind any proxy.
-                passed = {participant for state in states for participant in [*state.visited]}
+                passed = {participant for state in states for participant in [*state.databases.borrowed]}
                 check_stray("a connection that was taken from a guarded pool", passed)
         return method(target, *args, **kwargs)
 

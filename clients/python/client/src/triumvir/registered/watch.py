@@ -10,12 +10,13 @@ import re
 from asyncio import CancelledError
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from ..attempts import causes, mysql_number, sqlstate
-from ..drivers import mysql, sql
-from ..drivers.branch import COMMITTED, FAILED, ROLLED_BACK
-from ..drivers.postgres import is_idle
-from ..drivers.statements import Statement, classify
+from .. import sql
+from ..causes import causes, mysql_number, sqlstate
 from ..errors import NotPrepared
+from ..sql import xa
+from ..sql.drivers import is_idle
+from ..sql.mistakes import COMMITTED, FAILED, ROLLED_BACK
+from ..sql.scanner import Statement, classify
 from ..steps import Steps
 from . import settings
 from .savepoints import Point, Savepoints
@@ -64,11 +65,11 @@ class Watch:
 
     def note(self, mistake: str, error: BaseException | None = None) -> None:
         self.mistake = self.mistake or (mistake, error)
-        self.state.doom(f"{self.held.visit.participant}: {mistake}", error)
+        self.state.doom(f"{self.held.terms.participant}: {mistake}", error)
 
     def refuse(self, mistake: str) -> NoReturn:
         self.note(mistake)
-        raise NotPrepared(f"{self.held.visit.participant}: {mistake}")
+        raise NotPrepared(f"{self.held.terms.participant}: {mistake}")
 
     def check(self) -> None:
         """Raises `NotPrepared` unless the branch can go on."""
@@ -78,15 +79,15 @@ class Watch:
     def check_open(self) -> None:
         self.state.check_open()
         if self.held.has_ended:
-            raise NotPrepared(f"{self.held.visit.participant}: the work of this transaction has ended there")
+            raise NotPrepared(f"{self.held.terms.participant}: the work of this transaction has ended there")
 
     def check_whole(self) -> None:
         if self.mistake or self.failure:
             why, error = self.mistake or (FAILED, self.failure)
-            raise NotPrepared(f"{self.held.visit.participant}: {why}") from error
+            raise NotPrepared(f"{self.held.terms.participant}: {why}") from error
 
     def before(self, text: str, block: object, values: Any = None) -> Steps[str]:
-        """Returns what to send in place of `text`. The caller has the turn."""
+        """Returns what to send in place of `text`. The caller has the mutex."""
         statement = self._running = classify(text, self.held.kind == "mariadb")
         kind, point, self._undone = statement.kind, self.savepoints.begun_in(block), None
         self.check_open()
@@ -131,7 +132,7 @@ class Watch:
         is_plain = all(one.transaction_in is None and SESSION_SAVEPOINT.fullmatch(one.name) for one in points)
         if held.kind == "postgres":
             return self.is_unused and is_plain and bool(points) and not self.has_snapshot
-        return self.is_unused and is_plain and bool(held.sql.rollback) and not held.visit.once
+        return self.is_unused and is_plain and bool(held.sql.rollback) and not held.terms.once
 
     def isolate(self, text: str, statement: Statement) -> Steps[str]:
         """Sends the statement before the savepoints, and in MariaDB and MySQL before XA START."""
@@ -142,7 +143,7 @@ class Watch:
             yield from self.own(text)
         else:
             yield from self.before_work(statement)
-            yield from mysql.isolate(self.held.sql, self.own, self.note, text)
+            yield from xa.isolate(self.held.sql, self.own, self.note, text)
         for name in names:
             yield from self.own(f"SAVEPOINT {name}")
         self.check_whole()
@@ -209,7 +210,7 @@ class Watch:
         locks = [sql.NOTE_LOCKS] * (self.has_early_lock and not self.has_snapshot)
         self.is_guarded = self.has_snapshot = True
         self._before_guard = list(self.savepoints.open)
-        return [*locks, sql.guard(self.held.visit), sql.timeouts(self.held.visit)]
+        return [*locks, sql.guard(self.held.terms), sql.timeouts(self.held.terms)]
 
     def touch(self) -> None:
         """Before work that the library sends later, such as COPY."""
@@ -221,13 +222,13 @@ class Watch:
     def failed(self, error: BaseException) -> None:
         """A statement has failed. If that is a rollback to a savepoint, the error before it stays."""
         self.failure = self.failure or self._undone or error
-        self.state.database_errors.append(error)
+        self.state.retry.database_errors.append(error)
         codes = [code for cause in causes(error) for code in (sqlstate(cause), mysql_number(cause))]
         if any(code in CONFLICTS for code in codes):
-            self.state.conflict = error
+            self.state.retry.conflict = error
             self.note(CONFLICT, error)
         if self._running.has_nowait and any(code in NOT_AVAILABLE for code in codes):
-            self.state.refused_locks.append(error)
+            self.state.retry.refused_locks.append(error)
 
     def own(self, *statements: str) -> Steps[str | None]:
         try:

@@ -12,15 +12,15 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from typing import Any, overload
 
 from ..aio import AsyncTransaction, AsyncTriumvir, awaited
-from ..context import inside
+from ..cluster.data import Duration, Key
 from ..registered.block import Block
 from ..steps import run_async
+from ..transactions.context import inside
 from . import local
 from .arguments import AsyncCall, Context
 from .attempt import Attempt
 from .base import BaseHandle, BaseSaga, End
 from .claims import LEASE
-from .data import Duration, Key
 from .description import SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
@@ -39,10 +39,10 @@ class AsyncSagaHandle(BaseHandle[AsyncTriumvir]):
     """One saga. Its methods are those of `SagaHandle`."""
 
     async def describe(self) -> SagaDescription:
-        return await self._client._run(self._describe())
+        return await run_async(self._describe())
 
     async def wait(self, timeout: Duration | None = None) -> End:
-        return await self._client._run(self._wait(timeout))
+        return await run_async(self._wait(timeout))
 
     @overload
     async def signal(
@@ -57,10 +57,10 @@ class AsyncSagaHandle(BaseHandle[AsyncTriumvir]):
     async def signal(
         self, name: str, value: object = None, *, id: Key | None = None, transaction: AsyncTransaction | None = None
     ) -> SagaDescription | None:
-        return await self._client._run(self._signal(name, value, id, transaction))
+        return await run_async(self._signal(name, value, id, transaction))
 
     async def cancel(self) -> SagaDescription:
-        return await self._client._run(self._cancel())
+        return await run_async(self._cancel())
 
 
 class AsyncSaga(BaseSaga[AsyncTriumvir]):
@@ -75,7 +75,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
     async def start(
         self, key: Key, input: object = None, transaction: AsyncTransaction | None = None
     ) -> AsyncSagaHandle:
-        await self._client._run(self._start(key, input, transaction, can_wait=True))
+        await run_async(self._start(key, input, transaction, can_wait=True))
         return self.handle(key)
 
     async def signal_or_start(
@@ -89,17 +89,17 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
         transaction: AsyncTransaction | None = None,
     ) -> AsyncSagaHandle:
         saga = self.handle(key)
-        await self._client._run(saga._signal(name, value, id, transaction, input))
+        await run_async(saga._signal(name, value, id, transaction, input))
         return saga
 
     async def schedule(self, name: str, cron: str, *, zone: str = "UTC", input: object = None) -> Schedule:
-        return await self._client._run(self._schedule(name, cron, zone, input))
+        return await run_async(self._schedule(name, cron, zone, input))
 
     async def unschedule(self, name: str) -> None:
-        await self._client._run(self._unschedule(name))
+        await run_async(self._unschedule(name))
 
     async def schedules(self) -> list[Schedule]:
-        return await self._client._run(self._schedules())
+        return await run_async(self._schedules())
 
     def handle(self, key: Key) -> AsyncSagaHandle:
         return AsyncSagaHandle(self, key)
@@ -109,7 +109,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
         own = Worker(self._client, self._plan, tasks, worker, lease)
         with termination.stops(own):
             async with self._working(own):
-                await self._client._run(own.watch())
+                await run_async(own.watch())
 
     def working(
         self, tasks: int = 8, *, worker: str | None = None, lease: Duration = LEASE
@@ -144,7 +144,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
                     raise
 
     async def _serve(self, worker: Worker, slot: TaskSlot) -> None:
-        while attempt := await self._client._run(worker.next(slot)):
+        while attempt := await run_async(worker.next(slot)):
             await self._supervise(worker, slot, attempt)
             worker.sweep(attempt, lambda steps: asyncio.run_coroutine_threadsafe(run_async(steps), slot.loop))
 
@@ -153,7 +153,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
         worker, slot = Worker(self._client, self._plan, 1, None, LEASE), TaskSlot()
         worker.keeper.slots.append(slot)
         with worker.keeper.keeping(lambda: None):
-            while attempt := slot.attempt or await self._client._run(worker.claim(slot, 0)):
+            while attempt := slot.attempt or await run_async(worker.claim(slot, 0)):
                 await self._supervise(worker, slot, attempt)
 
     async def _supervise(self, worker: Worker, slot: TaskSlot, attempt: Attempt) -> None:

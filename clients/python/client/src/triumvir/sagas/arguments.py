@@ -5,12 +5,12 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
+from ..cluster.data import KEEP, Duration, Key
+from ..cluster.requests import Document, Requests
 from ..steps import run, run_async
 from .attempt import Attempt
 from .base import BaseSaga, kind_of
-from .data import KEEP, Duration, Key
 from .heartbeats import Heartbeats
-from .requests import Document, Requests
 
 MISSING: Any = object()
 

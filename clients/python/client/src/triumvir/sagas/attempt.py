@@ -8,14 +8,15 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from ..cluster.data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, written
+from ..cluster.requests import Document
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
 from ..ids import checked_id
-from ..transaction import Branches, State
+from ..transactions.branches import Branches
+from ..transactions.release import accepted_refusal, asked_later
+from ..transactions.state import Databases, SagaStep, State
 from .choice import Choice, too_old
-from .data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, written
 from .plan import Plan
-from .release import accepted_refusal, asked_later
-from .requests import Document
 
 log = logging.getLogger("triumvir")
 
@@ -35,26 +36,35 @@ class Attempt:
         self.database = plan.databases.get(claim["step"])
         """That of a local step."""
         self.state = state
-        state.may_be_bound, state.step_millis, state.is_call = True, int(claim["timeout_millis"]), self.is_call
-        state.has_lease, state.failures = bool(claim.get("lease_millis")), claim["failures"]
-        state.has_visit = bool(claim.get("visit"))
-        state.acts_alone = self.is_call or self.database is not None
+        state.commit.may_be_bound, state.step.millis, state.step.is_call = (
+            True,
+            int(claim["timeout_millis"]),
+            self.is_call,
+        )
+        state.step.has_lease, state.step.failures = bool(claim.get("lease_millis")), claim["failures"]
+        state.step.has_visit = bool(claim.get("visit"))
+        state.step.acts_alone = self.is_call or self.database is not None
         self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
         self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
         self.marker = "null"
         """What the function has returned and chosen, as a marker holds it."""
         # An earlier attempt may have failed because its PREPARE was slow.
-        state.may_be_prompt = not claim["failures"]
+        state.commit.may_be_prompt = not claim["failures"]
         txn = checked_id(claim["id"])
         self.transaction = Branches(txn, txn, {}, {}, state)
         """What the cluster commits."""
         self.work = self.transaction
         """What the function does. In a local step, the database commits that before."""
         if self.database is not None:
-            own = State(state.cluster, is_strict=True, step_millis=state.step_millis, local=self.database)
+            own = State(
+                state.cluster,
+                is_strict=True,
+                step=SagaStep(state.step.millis),
+                databases=Databases(local=self.database),
+            )
             self.work = Branches(txn, txn, {}, {}, own)
         self.renewed = time.monotonic()
-        self.deadline = self.renewed + state.step_millis / 1000
+        self.deadline = self.renewed + state.step.millis / 1000
         self.is_lost = False
         """Whether the cluster has said that it has ended."""
         self.overdue: str | None = None
@@ -70,7 +80,7 @@ class Attempt:
         return self.state.phase == "open"
 
     def uses_database(self) -> bool:
-        return self.database is not None or bool(self.state.visited or self.state.held)
+        return self.database is not None or bool(self.state.databases.borrowed or self.state.databases.held)
 
     def call(self, *arguments: object) -> Any:
         if self.overdue:
@@ -89,20 +99,20 @@ class Attempt:
                 self._check_room(text)
             chosen = self.choice.fields()
         except (TypeError, Malformed):
-            self.state.has_wrong_result = True
+            self.state.step.has_wrong_result = True
             raise
-        self.state.report = f'{{"result":{text}{chosen}}}'
-        self.marker = CHOSEN + self.state.report if chosen else text
+        self.state.commit.report = f'{{"result":{text}{chosen}}}'
+        self.marker = CHOSEN + self.state.commit.report if chosen else text
 
     def found(self, marker: str) -> None:
         """Another attempt has committed this local step. Its text becomes part of the request as it is."""
         if not marker.startswith(CHOSEN):
             json.loads(marker)
-            self.state.report = f'{{"result":{marker}}}'
-        elif not self.state.has_visit:
+            self.state.commit.report = f'{{"result":{marker}}}'
+        elif not self.state.step.has_visit:
             raise too_old("the choice in the marker of this step")
         elif isinstance(fields := json.loads(report := marker.removeprefix(CHOSEN)), dict) and fields:
-            self.state.report = report.strip()
+            self.state.commit.report = report.strip()
         else:
             raise ValueError(f"the marker of this step is damaged: {marker!r:.80}")
 
@@ -123,7 +133,7 @@ class Attempt:
             log.warning("%s has the outcome %s", what, self.state.phase, exc_info=error)
         elif self.overdue:
             log.warning("%s is aborted: %s", what, self.overdue)
-        elif self.state.is_handed_back:
+        elif self.state.step.is_handed_back:
             log.info("%s is handed back, because its worker is stopping: %r", what, error)
         elif accepted_refusal(self.state, error):
             log.info("%s is refused: %s", what, error)

@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from ..base import Client
+from ..cluster.data import KEEP, Duration, Key, Signal, saga_name, seconds, signal_id, word, written
+from ..cluster.requests import Requests
 from ..errors import DENIED, Refused, Terminated, Unavailable, Unknown
 from ..steps import Pause, Steps
-from ..transaction import Branches
-from .data import KEEP, Duration, Key, Signal, saga_name, seconds, signal_id, word, written
+from ..transactions.branches import Branches
 from .description import SagaDescription, Schedule, described, scheduled
 from .plan import REFUSE, Plan
-from .requests import Requests
 
 C = TypeVar("C", bound=Client)
 End = Literal["done", "undone"]
@@ -69,7 +69,7 @@ class BaseSaga(Generic[C]):
             with transaction._state.watch(f"the start of {kind}"):
                 transaction._check_own("start")
                 transaction._check_not_local("the start of a saga")
-                transaction._state.starts.append((saga_name(kind, key), written("the input", input)))
+                transaction._state.commit.starts.append((saga_name(kind, key), written("the input", input)))
         else:
             yield from self._client._sagas.start(saga_name(kind, key), written("the input", input), None)
 
@@ -112,7 +112,7 @@ def send_from_step(signal: Signal, step: Branches) -> Steps[Refused | None]:
         if error.code not in NOT_TAKEN or error._is_in_doubt:
             raise
         return error
-    step._state.sent_signals += 1
+    step._state.commit.sent_signals += 1
     return None
 
 
@@ -145,7 +145,7 @@ class BaseHandle(Generic[C]):
             transaction._check_own("signal")
             transaction._check_not_local("the signal")
             if state.defers(signal := checked()):
-                state.signals.append(signal)
+                state.commit.signals.append(signal)
             else:
                 refusal = yield from send_from_step(signal, transaction)
         if refusal:

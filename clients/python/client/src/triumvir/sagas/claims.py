@@ -10,12 +10,12 @@ import socket
 import time
 
 from ..base import Client
+from ..cluster.data import CONTROL, Duration, seconds
+from ..cluster.requests import Document
 from ..errors import Malformed, Refused
 from ..steps import Steps
 from . import deputy
-from .data import CONTROL, Duration, seconds
 from .plan import Plan
-from .requests import Document
 
 log = logging.getLogger("triumvir")
 

@@ -58,7 +58,7 @@ def running(
 
     `failed` is called when the process has ended. Another one starts for the running calls, but it may fail, too.
     """
-    cluster, turn = client._cluster, threading.Lock()
+    cluster, mutex = client._cluster, threading.Lock()
     worker = {"kind": kind, "lease": lease, "credentials": cluster.connections.credentials.paths()}
     process: subprocess.Popen[bytes]
     started: float
@@ -69,7 +69,7 @@ def running(
 
     def write() -> None:
         nonlocal process, started
-        with turn:
+        with mutex:
             if file.closed:
                 return
             now = time.monotonic()
@@ -92,7 +92,7 @@ def running(
             write()
             yield write
         finally:
-            with turn:
+            with mutex:
                 file.close()
             process.kill()
             process.wait()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal
 
-from .requests import Document
+from ..cluster.requests import Document
 
 
 @dataclass(frozen=True)

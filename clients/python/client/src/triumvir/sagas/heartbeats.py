@@ -8,11 +8,11 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from ..cluster.data import KEEP, incurable, written
+from ..cluster.requests import Requests
 from ..errors import DENIED, Error, Interrupted, Refused, Unavailable
 from ..steps import Steps
 from .choice import too_old
-from .data import KEEP, incurable, written
-from .requests import Requests
 
 if TYPE_CHECKING:
     from .attempt import Attempt
@@ -29,24 +29,24 @@ FLUSH_TIMEOUT = 2.0
 class Heartbeats:
     def __init__(self, requests: Requests, attempt: Attempt) -> None:
         self._requests, self._attempt = requests, attempt
-        self._sent, self._timeout = -math.inf, attempt.state.step_millis / 1000
+        self._sent, self._timeout = -math.inf, attempt.state.step.millis / 1000
         # The latest progress, until the cluster has answered a heartbeat with it.
         self._unsent: str | None = None
         self._was_denied = False
-        attempt.state.before_abort = self._flush
+        attempt.state.step.before_abort = self._flush
 
     def beat(self, progress: object) -> Steps[None]:
-        if not self._attempt.state.has_visit:
+        if not self._attempt.state.step.has_visit:
             raise too_old("`heartbeat`")
         if progress is not KEEP:
             with incurable():
-                self._unsent = self._attempt.state.progress = written("the progress", progress)
+                self._unsent = self._attempt.state.step.progress = written("the progress", progress)
         self._check()
         if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
             yield from self._send(self._unsent)
             self._check()
         if self._attempt.is_stopping():
-            self._attempt.state.is_handed_back = True
+            self._attempt.state.step.is_handed_back = True
             self._check()
 
     def _send(self, progress: str | None) -> Steps[None]:
@@ -72,7 +72,7 @@ class Heartbeats:
         if answer["lost"]:
             attempt.is_lost = True
             return
-        attempt.state.cancelled = answer.get("cancelled")
+        attempt.state.step.cancelled = answer.get("cancelled")
         attempt.deadline = time.monotonic() + answer["timeout_millis"] / 1000
 
     def _flush(self) -> Steps[None]:
@@ -86,9 +86,9 @@ class Heartbeats:
         attempt = self._attempt
         if attempt.overdue or attempt.is_lost:
             raise Interrupted(attempt.overdue or "the cluster has taken the attempt back")
-        if attempt.state.cancelled is not None:
-            raise Interrupted(f"the saga is to be undone: {attempt.state.cancelled}")
-        if attempt.state.is_handed_back:
+        if attempt.state.step.cancelled is not None:
+            raise Interrupted(f"the saga is to be undone: {attempt.state.step.cancelled}")
+        if attempt.state.step.is_handed_back:
             raise Interrupted("the worker is stopping, and another one goes on with the call")
         if not attempt.is_working():
             raise Interrupted("the attempt has ended")

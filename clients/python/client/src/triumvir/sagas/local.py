@@ -8,16 +8,16 @@ from collections.abc import Callable
 from typing import Any
 
 from ..base import Client
-from ..context import inside
 from ..errors import Refused
 from ..registered import sources
 from ..registered.block import Block
 from ..registered.held import abandon_all, flush_all
 from ..steps import Pause, Steps
-from ..visit import Terms
+from ..transactions.context import inside
+from ..transactions.release import reason, refusal
+from ..transactions.terms import Terms
 from .attempt import Attempt
 from .markers import Database, Marker
-from .release import reason, refusal
 
 log = logging.getLogger("triumvir")
 
@@ -52,17 +52,17 @@ def perform(database: Database, attempt: Attempt, work: Callable[[Block], Any]) 
                 return (yield from transact(database, attempt, work))
             except Exception as error:
                 if not (marker := (yield from settle(database, attempt, error))):
-                    attempt.state.conflict = attempt.work._state.conflict
+                    attempt.state.retry.conflict = attempt.work._state.retry.conflict
                     raise
     if marker.is_refused:
         raise Refused(marker.value)
-    attempt.work._state.endings += database.in_doubt.pop((attempt.claim["key"], marker.at_millis), [])
+    attempt.work._state.after.endings += database.in_doubt.pop((attempt.claim["key"], marker.at_millis), [])
     attempt.found(marker.value)
 
 
 def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any]) -> Steps[None]:
     state = attempt.work._state
-    state.local = database.name
+    state.databases.local = database.name
     try:
         with inside(attempt.work):
             yield work(
@@ -71,14 +71,14 @@ def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any])
         if not (state.failure or state.running):
             yield from flush_all(state)
         state.seal()
-        yield from database.commit(state.held[database.name], attempt, Marker(False, attempt.marker))
+        yield from database.commit(state.databases.held[database.name], attempt, Marker(False, attempt.marker))
     except BaseException:
         if state.phase != "committed":
             state.phase = "unknown" if state.phase == "committing" else "aborted"
-            for fate in state.fates:
+            for fate in state.databases.fates:
                 fate.is_rolled_back = True
         yield from abandon_all(state)
-        if state.phase == "unknown" and (hooks := state.events + state.hooks):
+        if state.phase == "unknown" and (hooks := state.after.events + state.after.hooks):
             database.in_doubt[attempt.claim["key"], int(attempt.claim["local"]["at_millis"])] = hooks
             if len(database.in_doubt) > IN_DOUBT_MAX:
                 database.in_doubt.popitem(last=False)
@@ -88,11 +88,11 @@ def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any])
 def settle(database: Database, attempt: Attempt, error: Exception) -> Steps[Marker | None]:
     """After a failure or a refusal: the marker of another attempt, or `None` if the error itself is to be reported."""
     # An error of the database says nothing about the result.
-    has_wrong_result, attempt.state.has_wrong_result = attempt.state.has_wrong_result, False
-    refused = None if attempt.work._state.conflict else refusal(error)
+    has_wrong_result, attempt.state.step.has_wrong_result = attempt.state.step.has_wrong_result, False
+    refused = None if attempt.work._state.retry.conflict else refusal(error)
     if not (refused and attempt.claim["local"]["refusal_undoes"]):
         marker = yield from database.read(attempt)
-        attempt.state.has_wrong_result = has_wrong_result and not marker
+        attempt.state.step.has_wrong_result = has_wrong_result and not marker
         return marker
     try:
         yield from database.refuse(attempt, reason(str(refused)))

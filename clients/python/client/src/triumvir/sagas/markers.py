@@ -11,21 +11,21 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
-from ..attempts import causes, mysql_number, sqlstate
-from ..drivers import sql
-from ..drivers.identity import is_denied
-from ..drivers.standby import WAITS, Standby
+from .. import sql
+from ..causes import causes, is_unique_violation, mysql_number, sqlstate
+from ..cluster.data import word
+from ..cluster.exchange import Cluster
 from ..errors import Conflict, NotPrepared, Unknown
-from ..exchange import Cluster
 from ..registered.driver import Driver
 from ..registered.held import Held
 from ..registered.local import LocalHeld
+from ..sql.identity import is_denied
+from ..sql.standby import WAITS, Standby
 from ..steps import Steps
-from ..transaction import Branches, State
-from ..visit import Terms
+from ..transactions.branches import Branches
+from ..transactions.state import SagaStep, State
+from ..transactions.terms import Terms
 from .attempt import Attempt
-from .data import word
-from .release import is_unique_violation
 
 T = TypeVar("T")
 
@@ -239,7 +239,7 @@ class Database:
         def change(held: LocalHeld) -> Steps[None]:
             yield from held.take()
             if self.kind == "postgres":
-                yield from held.send([sql.timeouts(held.visit), *statements, *held.postgres_commit()])
+                yield from held.send([sql.timeouts(held.terms), *statements, *held.postgres_commit()])
                 return
             with held.changing_session():
                 yield from held.send([mysql_level, *statements, "COMMIT"])
@@ -248,13 +248,13 @@ class Database:
 
     def _alone(self, attempt: Attempt, work: Callable[[LocalHeld], Steps[T]]) -> Steps[T]:
         """On a connection that is not the step's."""
-        txn, state = attempt.transaction.id, State(self.cluster, step_millis=attempt.state.step_millis)
+        txn, state = attempt.transaction.id, State(self.cluster, step=SagaStep(attempt.state.step.millis))
         held = self.hold(Terms(Branches(txn, txn, {}, {}, state), self.name, None, savepoint=False))
         assert isinstance(held, LocalHeld)
         try:
             return (yield from work(held))
         except Exception as error:
-            state.database_errors.append(error)
+            state.retry.database_errors.append(error)
             raise
         finally:
             yield from held.let_go()

@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, overload
 
-from ..decorating import check_function
+from ..cluster.data import TIME_MAX, Duration, count, millis, word, written
 from ..errors import Malformed
-from .data import TIME_MAX, Duration, count, millis, word, written
+from ..transactions.decorating import check_function
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack

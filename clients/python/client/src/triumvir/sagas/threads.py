@@ -13,16 +13,16 @@ from typing import Any, overload
 
 from .. import background
 from ..client import Transaction, Triumvir
-from ..decorating import finished
+from ..cluster.data import Duration, Key
 from ..registered.block import Block
 from ..registered.overdue import take_away
 from ..steps import Steps, run
+from ..transactions.decorating import finished
 from . import local
 from .arguments import Call, Context
 from .attempt import Attempt
 from .base import BaseHandle, BaseSaga, End
 from .claims import LEASE
-from .data import Duration, Key
 from .description import SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
@@ -42,14 +42,14 @@ class SagaHandle(BaseHandle[Triumvir]):
 
     def describe(self) -> SagaDescription:
         """Where it is now."""
-        return self._client._run(self._describe())
+        return run(self._describe())
 
     def wait(self, timeout: Duration | None = None) -> End:
         """Waits until it is `done` or `undone`, also while it is stuck.
 
         Raises `TimeoutError` after `timeout`, and `Terminated` if an operator has ended it.
         """
-        return self._client._run(self._wait(timeout))
+        return run(self._wait(timeout))
 
     @overload
     def signal(
@@ -67,11 +67,11 @@ class SagaHandle(BaseHandle[Triumvir]):
         It is sent at once, also inside a transaction. With `transaction`, it arrives if and only if that commits.
         If that is a step, and the saga does not take the signal, the step can catch `Refused` and still commit.
         """
-        return self._client._run(self._signal(name, value, id, transaction))
+        return run(self._signal(name, value, id, transaction))
 
     def cancel(self) -> SagaDescription:
         """Undoes it, unless the running attempt takes it past its pivot. After the pivot, raises `Refused`."""
-        return self._client._run(self._cancel())
+        return run(self._cancel())
 
 
 class Saga(BaseSaga[Triumvir]):
@@ -91,7 +91,7 @@ class Saga(BaseSaga[Triumvir]):
 
         With `transaction`, or inside one, the start is sent with the commit, and holds only if that succeeds.
         """
-        self._client._run(self._start(key, input, transaction, can_wait=False))
+        run(self._start(key, input, transaction, can_wait=False))
         return self.handle(key)
 
     def signal_or_start(
@@ -106,20 +106,20 @@ class Saga(BaseSaga[Triumvir]):
     ) -> SagaHandle:
         """Starts a saga unless it exists, whatever its input is, and signals it. See `SagaHandle.signal`."""
         saga = self.handle(key)
-        self._client._run(saga._signal(name, value, id, transaction, input))
+        run(saga._signal(name, value, id, transaction, input))
         return saga
 
     def schedule(self, name: str, cron: str, *, zone: str = "UTC", input: object = None) -> Schedule:
         """Lets the cluster start one saga for each time of `cron`. To declare the same again changes nothing."""
-        return self._client._run(self._schedule(name, cron, zone, input))
+        return run(self._schedule(name, cron, zone, input))
 
     def unschedule(self, name: str) -> None:
         """Removes a schedule, if it exists. The sagas that it has started go on."""
-        self._client._run(self._unschedule(name))
+        run(self._unschedule(name))
 
     def schedules(self) -> list[Schedule]:
         """Those of this kind."""
-        return self._client._run(self._schedules())
+        return run(self._schedules())
 
     def handle(self, key: Key) -> SagaHandle:
         """The saga with this key. It sends no request."""
@@ -133,7 +133,7 @@ class Saga(BaseSaga[Triumvir]):
         """
         own = Worker(self._client, self._plan, threads, worker, lease)
         with termination.stops(own), self._working(own):
-            self._client._run(own.watch())
+            run(own.watch())
 
     def working(
         self, threads: int = 8, *, worker: str | None = None, lease: Duration = LEASE
@@ -165,7 +165,7 @@ class Saga(BaseSaga[Triumvir]):
 
     def _serve(self, worker: Worker, slot: Slot) -> None:
         try:
-            while attempt := self._client._run(worker.next(slot)):
+            while attempt := run(worker.next(slot)):
                 try:
                     self._perform(worker, slot, attempt)
                 except BaseException as error:
@@ -179,7 +179,7 @@ class Saga(BaseSaga[Triumvir]):
     def _work_off(self) -> None:
         """Runs what is due, in this thread."""
         worker, slot = Worker(self._client, self._plan, 1, None, LEASE), ThreadSlot()
-        while attempt := slot.attempt or self._client._run(worker.claim(slot, 0)):
+        while attempt := slot.attempt or run(worker.claim(slot, 0)):
             try:
                 self._perform(worker, slot, attempt)
             except Exception as error:
@@ -215,7 +215,7 @@ class ThreadSlot(Slot):
 
     def interrupt(self, attempt: Attempt) -> None:
         """A thread cannot be stopped, but it can lose its locks and connections."""
-        for held in [*attempt.work._state.held.values()]:
+        for held in [*attempt.work._state.databases.held.values()]:
             in_background(take_away(held))
 
 

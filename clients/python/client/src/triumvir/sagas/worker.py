@@ -13,16 +13,16 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 
 from ..base import Client
+from ..cluster.data import Duration
+from ..cluster.exchange import PAUSE, PAUSE_MAX
+from ..cluster.requests import Document
 from ..errors import Unavailable
-from ..exchange import PAUSE, PAUSE_MAX
 from ..steps import SHIELD_SECONDS, Pause, Steps, Wait
 from . import local
 from .attempt import Attempt
 from .claims import WARN_EVERY, Claims, new_text
-from .data import Duration
 from .keeper import Keeper, Slot
 from .plan import Plan
-from .requests import Document
 
 log = logging.getLogger("triumvir")
 
@@ -76,15 +76,15 @@ class Worker:
 
     def ask_for_next(self, slot: Slot, attempt: Attempt) -> None:
         """Before the commit request."""
-        if attempt.state.has_lease and not (self.is_stopping or slot.is_abandoned):
-            attempt.state.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
+        if attempt.state.step.has_lease and not (self.is_stopping or slot.is_abandoned):
+            attempt.state.commit.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
             slot.asked = time.monotonic()
 
     def finish(self, slot: Slot, attempt: Attempt) -> None:
         """After the answer to the commit or the abort."""
         if slot.attempt is attempt:
             slot.attempt = None
-            self._take(slot, attempt.state.next or {})
+            self._take(slot, attempt.state.commit.next or {})
 
     def sweep(self, attempt: Attempt, submit: Callable[[Steps[None]], Future[None]]) -> None:
         """Lets the expired markers at the database of a local step be deleted in the background, if that is due."""

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 
-from ..credentials import TOKEN_VARIABLE
+from ..cluster.credentials import TOKEN_VARIABLE
 
 # Where to look for free ports.
 PORTS = range(21000, 21900)

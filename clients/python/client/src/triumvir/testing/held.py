@@ -6,36 +6,36 @@ from collections.abc import Callable
 from typing import Any
 from unittest.mock import NonCallableMock
 
-from ..drivers import sql
+from .. import sql
 from ..registered import sources
 from ..registered.block import Block
 from ..registered.driver import Driver
 from ..registered.held import Held
 from ..steps import Steps, result_of
-from ..visit import Terms
+from ..transactions.terms import Terms
 
 
 class FakeHeld(Held):
     def __init__(
-        self, visit: Terms, source: Any, claim: Callable[[Terms], None], keep: Callable[[FakeHeld], None]
+        self, terms: Terms, source: Any, take_message: Callable[[Terms], None], keep: Callable[[FakeHeld], None]
     ) -> None:
-        super().__init__(visit, source, connect)
-        visit.is_fake, visit.is_prompt = True, False
-        self._claim, self._keep, self._is_kept = claim, keep, False
+        super().__init__(terms, source, connect)
+        terms.is_in_test, terms.is_prompt = True, False
+        self._take_message, self._keep, self._is_kept = take_message, keep, False
 
     def start(self) -> Steps[None]:
         self.driver = yield from self.connect(self)
         self.kind = getattr(self.driver, "kind", None)
         yield from result_of(self.driver.begin())
-        self._claim(self.visit)
+        self._take_message(self.terms)
 
     def prepare(self) -> Steps[None]:
         self.watch.check_whole()
         self.has_ended = True
-        self.visit.preparing()
+        self.terms.preparing()
         if self.kind == "postgres" and self.watch.is_guarded:
             with self.own_errors(is_ending=True):
-                yield from self.ask(f"CLOSE {sql.guard_name(self.visit)}")
+                yield from self.ask(f"CLOSE {sql.guard_name(self.terms)}")
         self._keep(self)
         self._is_kept = True
 

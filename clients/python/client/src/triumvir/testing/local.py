@@ -11,7 +11,7 @@ from ..registered.held import Held
 from ..sagas.attempt import Attempt
 from ..sagas.markers import TAKEN, Database, Marker
 from ..steps import Steps
-from ..visit import Terms
+from ..transactions.terms import Terms
 from .held import FakeHeld
 
 

@@ -6,23 +6,23 @@ from contextlib import closing
 from typing import Any
 from unittest.mock import NonCallableMock
 
-from .. import drivers
-from ..drivers.branch import CLOSED, COMMITTED, ROLLED_BACK, Branch, override
-from ..drivers.mysql import Mysql
+from ..borrowed.blocks import Known
+from ..borrowed.branch import Branch, Loan, override
+from ..borrowed.mysql import Mysql
+from ..sql.mistakes import CLOSED, COMMITTED, ROLLED_BACK
 from ..steps import Steps
-from ..visit import Visit
 
 # The numbers of SQLite's authorizer. Not every Python has the module.
 OK, IGNORE, TRANSACTION = 0, 2, 22
 
 
-def branch(connection: Any, visit: Visit) -> Branch:
+def branch(connection: Any, terms: Loan, known: Known) -> Branch:
     if isinstance(connection, NonCallableMock):
-        return Mocked(connection, visit, None)
+        return Mocked(connection, terms, None)
     if hasattr(connection, "set_authorizer"):
-        return Sqlite(connection, visit, None)
-    known = drivers.known(connection)
-    return (known if known and known is not Mysql else Plain)(connection, visit, None)
+        return Sqlite(connection, terms, None)
+    found = known(connection)
+    return (found if found and found is not Mysql else Plain)(connection, terms, None)
 
 
 class Plain(Branch):

@@ -1,0 +1,319 @@
+"""The course of a block, which is the same for all drivers."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from .. import sql
+from ..causes import causes, is_from_driver, is_lost_connection, is_read_only
+from ..errors import NotPrepared
+from ..sql import Sql, abandoned
+from ..sql.drivers import first_value
+from ..sql.identity import Ask, is_mariadb, verify
+from ..sql.mistakes import (
+    mistake_behind,
+)
+from ..steps import Steps, clean_up, run, run_async
+from ..transactions.context import inside
+from ..transactions.terms import Terms
+
+if TYPE_CHECKING:
+    from .snapshot import Snapshot
+
+SHARED = "another block uses the same connection. Give each thread, task and database its own"
+UNGUARDED = "the package cannot guard the methods of a {}. Register the database, and pass no connection to `at`"
+
+
+# The connections that are in a block now, by their `id`.
+owners: dict[int, Branch] = {}
+
+
+class Branch:
+    """The work of one block on one connection. A driver implements the methods that raise `NotImplementedError`."""
+
+    def __init__(self, connection: Any, terms: Loan, kind: str | None) -> None:
+        self.connection, self.terms, self.kind = connection, terms, kind
+        self.mistake: str | None = None
+        self.is_open = False
+        """Whether the connection has something to roll back."""
+        self.is_ending = self.is_prepared = False
+        self.sql = Sql([], [], [])
+        self.was_idle = False
+        """Whether the connection came without a transaction, in PostgreSQL."""
+        self.has_started = False
+        """Whether the first statements have succeeded, so that the id in XA START is ours."""
+        self.changes = ExitStack()
+        """Undoes what was changed in the driver's objects."""
+        self.snapshot: Snapshot | None = None
+        self.number: int | None = None
+        """That of its session in MariaDB or MySQL."""
+        terms.branch = self
+
+    def begin(self) -> Steps[None]:
+        raise NotImplementedError
+
+    def ask(self, statement: str) -> Steps[str | None]:
+        """Runs a statement of the package in the block. Returns its first value, if it has a row."""
+        with closing(self.connection.cursor()) as cursor:
+            yield cursor.execute(statement)
+            return first_value(cursor.fetchone() if cursor.description else None)
+
+    def driver_connection(self) -> Any:
+        return self.connection
+
+    def has_row(self, statement: str) -> Steps[bool]:
+        return (yield from self.ask(statement)) is not None
+
+    def identify(self) -> Steps[None]:
+        """Refuses a connection that leads to another database. The branch has begun, but has no work yet."""
+        yield from verify_in_branch(self, self.connection, self.ask)
+        if self.kind == "mariadb":
+            self.number = yield from abandoned.admit(self.terms.participant, self.connection, self.ask)
+
+    def hand_over(self) -> None:
+        """The next statements are the application's."""
+        if self.snapshot:
+            self.snapshot.hand_over()
+
+    def before_statement(self) -> None:
+        """Refuses a statement of the application that could commit by itself."""
+
+    def flush(self) -> Steps[None]:
+        yield from ()
+
+    def prepare(self) -> Steps[None]:
+        """Sends the last statements. With the fake, they leave the transaction open."""
+        raise NotImplementedError
+
+    def roll_back(self) -> Steps[None]:
+        raise NotImplementedError
+
+    def commit(self) -> Steps[None]:
+        """Only the fake commits."""
+        yield self.connection.commit()
+
+    def discard(self) -> Steps[None]:
+        """Closes a connection that cannot be restored. The server then rolls back."""
+        # The `close` of a proxy from SQLAlchemy's pool would only give the connection back.
+        yield getattr(self.connection, "invalidate", self.connection.close)()
+
+    def leave_server(self) -> Steps[None]:
+        """After the rollback, ends a session that may be with a former primary. Any pool would keep it."""
+        yield from ()
+
+    @contextmanager
+    def block(self) -> Iterator[None]:
+        try:
+            run(self.begin())
+            run(self.identify())
+            yield
+            run(self._end())
+        except BaseException as error:
+            run(self._fail(error))
+            raise
+
+    @asynccontextmanager
+    async def async_block(self) -> AsyncIterator[None]:
+        try:
+            await run_async(self.begin())
+            await run_async(self.identify())
+            yield
+            await run_async(self._end())
+        except BaseException as error:
+            await clean_up(run_async(self._fail(error)), error)
+            raise
+
+    def abandon(self) -> Steps[None]:
+        """Rolls back, and never touches the connection again."""
+        was_open, self.is_open = self.is_open, False
+        self.changes.close()
+        if not was_open or self.terms.is_adopted or (self.terms.is_in_test and self.terms.is_managed):
+            return
+        try:
+            yield from self.roll_back()
+        except BaseException as error:
+            with suppress(Exception):
+                yield from self.discard()
+            if not isinstance(error, Exception):
+                raise
+
+    def check_constraints(self) -> Steps[None]:
+        """Does now what PostgreSQL would do in the PREPARE."""
+        self.is_ending = True
+        yield from self.ask("SET CONSTRAINTS ALL IMMEDIATE")
+
+    def promise(self) -> None:
+        """The commit request follows the PREPARE at once."""
+        self.terms.is_prompt = True
+        self.sql = (sql.postgres if self.kind == "postgres" else sql.mysql)(self.terms)
+
+    def _end(self) -> Steps[None]:
+        if not self.is_prepared:
+            yield from self.end_work()
+        self.terms.prepared()
+
+    def end_work(self) -> Steps[None]:
+        self.check()
+        yield from self.flush()
+        self.check()
+        self.is_ending = True
+        if self.snapshot:
+            yield from self.snapshot.check()
+        self.terms.preparing()
+        yield from self.prepare()
+        self.is_open, self.is_prepared = self.terms.is_in_test, True
+        self.changes.close()
+
+    def own_isolation(self) -> object:
+        """The level that the application has chosen in its driver, if any."""
+        return level_of(self.connection)
+
+    def _fail(self, error: BaseException) -> Steps[None]:
+        """Rolls back. Raises `NotPrepared` if `error` is the server's word for a mistake of the application."""
+        is_unanswered = not isinstance(error, Exception) or any(map(is_lost_connection, causes(error)))
+        if is_unanswered and (self.is_ending or self.terms.once):
+            abandoned.add(self.terms.participant, self.number)
+        was_open = self.is_open
+        if is_read_only(error) and not (self.terms.is_in_test or self.terms.is_managed):
+            self.terms.refusal = error
+        yield from self.abandon()
+        if isinstance(error, Exception) and not isinstance(error, NotPrepared):
+            for cause in causes(error):
+                if mistake := (yield from self.explain(cause)):
+                    self.terms.refusal = None
+                    self.failed_by(mistake)
+                    raise NotPrepared(f"{' or '.join(self.terms.all_open())}: {mistake}") from error
+        if was_open and self.terms.refusal:
+            with suppress(Exception):
+                yield from self.leave_server()
+
+    def explain(self, error: BaseException) -> Steps[str | None]:
+        yield from ()
+        return mistake_behind(error, is_ending=self.is_ending)
+
+    def failed_by(self, mistake: str) -> None:
+        """The block fails because of this mistake."""
+
+    def note(self, mistake: str) -> None:
+        """From now on, the block cannot succeed."""
+        self.mistake = self.mistake or mistake
+
+    def check(self) -> None:
+        if self.mistake:
+            self.refuse(self.mistake)
+
+    def refuse(self, mistake: str) -> NoReturn:
+        self.note(mistake)
+        self.failed_by(mistake)
+        raise NotPrepared(f"{self.terms.participant}: {self.mistake}")
+
+    def expect(self, kind: str) -> None:
+        """Refuses a driver for another server than the participant has."""
+        if self.kind not in (None, kind):
+            raise TypeError(f"{self.terms.participant} is of the kind {self.kind}, but the connection is for {kind}")
+
+    def own(self, connection: object) -> Callable[[], None]:
+        """Refuses a connection that is in another block. Returns a function that ends the ownership early."""
+        key = id(connection)
+        if owners.setdefault(key, self) is not self:
+            self.refuse(SHARED)
+
+        def release() -> None:
+            if owners.get(key) is self:
+                del owners[key]
+
+        self.changes.callback(release)
+        return release
+
+
+def level_of(connection: Any) -> object:
+    level = getattr(connection, "isolation_level", None)
+    return getattr(level, "name", level)
+
+
+def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:
+    """Replaces methods of one object until `changes` is closed."""
+    if not isinstance(own := getattr(target, "__dict__", None), dict):
+        raise TypeError(UNGUARDED.format(type(target).__name__))
+    before = {name: own[name] for name in methods if name in own}
+
+    def undo() -> None:
+        for name in methods:
+            own.pop(name, None)
+        own.update(before)
+
+    changes.callback(undo)
+    own.update(methods)
+
+
+class Loan(Terms):
+    """One block on a borrowed connection. The transaction cannot commit unless it ends prepared."""
+
+    is_closed_after = False
+    """Whether the connection's own `with` block closes it."""
+    is_managed = False
+    """Whether that block also ends the transaction."""
+    is_adopted = False
+    """Whether that block has begun earlier and may go on, so that only it may roll back."""
+    branch: Branch | None = None
+    refusal: BaseException | None = None
+    """The error of a read-only server that has ended the block."""
+
+    def check_place(self) -> None:
+        self.transaction._check_new(self.participant)
+        self.state.databases.borrowed.add(self.participant)
+
+    def opened(self, block: object, connection: object) -> None:
+        self.is_closed_after |= connection is block or isinstance(block, closing)
+
+    def all_open(self) -> list[str]:
+        """The participants whose blocks have not ended. An error that leaves this block can come from any of them."""
+        return sorted(name for name in {*self.state.databases.borrowed} if self.state.is_open_at(name))
+
+    def found_changes(self) -> None:
+        """The connection has changes from before the block. They commit or roll back with it."""
+        self.state.retry.brought.add(self.participant)
+
+    def preparing(self) -> None:
+        self.state.check_open()
+        super().preparing()
+
+    def prepared(self) -> None:
+        self.state.check_open()
+        self.transaction.parts[self.participant] = self.part(self.branch.kind if self.branch else None)
+
+    def __enter__(self) -> None:
+        self._context = ExitStack()
+        if self.state.is_foreign:
+            # A service that has joined has no other block in which nested calls could find the transaction.
+            self._context.enter_context(inside(self.transaction))
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._context.close()
+        is_whole = error is None and self.participant in self.transaction.parts
+        self.fate.is_rolled_back |= not is_whole
+        if error and not self.branch:
+            # It comes from the attempt to get the connection.
+            self.state.retry.database_errors.append(error)
+        if self.savepoint and isinstance(error, Exception):
+            self.state.databases.borrowed.discard(self.participant)
+        self.end(error, is_whole=is_whole)
+        if self.refusal and error is not self.refusal and isinstance(error, Exception) and is_from_driver(error):
+            # What has lent the connection has tried to roll it back after it was closed.
+            raise self.refusal
+
+
+def verify_in_branch(branch: Branch, connection: Any, ask: Ask) -> Steps[None]:
+    """For a connection on which the branch has begun."""
+    if branch.terms.is_in_test:
+        return
+    has_asked = yield from verify(branch.terms, connection, ask)
+    if has_asked and branch.kind != "postgres" and not (yield from is_mariadb(connection, ask)):
+        # In MySQL, the query has taken the snapshot.
+        for statement in (*branch.sql.rollback[:2], *branch.sql.first[1:]):
+            yield from ask(statement)

@@ -1,0 +1,1 @@
+"""The requests to a cluster, and the values in them. This layer knows no database driver."""

@@ -1,0 +1,190 @@
+"""What a client asks the cluster, and what the answers mean."""
+
+from __future__ import annotations
+
+import json
+import logging
+import math
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal
+
+from .. import background
+from ..errors import Conflict, Error, Refused, Unavailable, Unknown
+from ..ids import Clock, checked_id
+from ..steps import Steps, Wait
+from ..values import document
+from .connections import Connections
+from .data import ENCODER
+from .replicas import Replicas
+from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
+
+if TYPE_CHECKING:
+    from ..transactions.branches import Branches
+
+Outcome = Literal["aborted", "committed", "expired"]
+# What the status of the answer to an abort says.
+OUTCOMES: dict[int, Outcome] = {200: "aborted", 409: "committed", 410: "expired"}
+
+log = logging.getLogger("triumvir")
+
+# The first pause before work is retried, and the longest one.
+PAUSE = 0.05
+PAUSE_MAX = 1.0
+# Before the work begins, nothing is locked, so the application can be told soon.
+BEGIN_PATIENCE = 10.0
+# Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
+ABORT_PATIENCE = 3.0
+# A replica knows no identity until the adapter has connected to it. Such an answer is used for so many seconds.
+WITHOUT_IDENTITY = 1.0
+
+
+@dataclass(frozen=True)
+class Database:
+    """What the cluster says about a participant."""
+
+    kind: str
+    """`postgres` or `mariadb`."""
+    query: str | None = None
+    identity: str | None = None
+    """What the query returns in this database, and in no other."""
+
+
+class Cluster:
+    """The replicas of a cluster."""
+
+    def __init__(self, replicas: Sequence[str] | None, patience: float, connections: Connections) -> None:
+        self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
+        self._clock: Clock | None = None
+        self._id, self._has_warned = "", False
+        # The databases that were there at the last question, each with the time until which that answer is used.
+        self._databases: dict[str, tuple[Database, float]] = {}
+
+    def draw(self) -> Steps[str]:
+        """Draws the id of a new transaction. Without a connection it asks, so that no work begins in vain."""
+        txn = self._clock and self._clock.draw()
+        if txn and self.connections.is_connected(self.replicas.current()):
+            return txn
+        answer = yield from self._begin([])
+        return checked_id(answer["id"])
+
+    def identify(self) -> Steps[str]:
+        """The id of the cluster. It is empty if the cluster has none yet, or if an earlier release does not tell."""
+        if not self._id:
+            yield from self._begin([])
+        return self._id
+
+    def is_same(self, other: Cluster) -> Steps[bool]:
+        """The addresses may merely be spelt differently."""
+        if self.replicas.overlap(other.replicas):
+            return True
+        ids = (yield from self.identify()), (yield from other.identify())
+        if all(ids):
+            return ids[0] == ids[1]
+        shared = background.submit(lambda: self.replicas.resolved() & other.replicas.resolved())
+        yield Wait([shared], None)
+        if not (shared.result() or self._has_warned):
+            self._has_warned = True
+            log.warning(
+                "a nested call commits by itself: %s and %s share no address, and a cluster does not tell its id. If "
+                "they are one cluster, give both clients the same addresses",
+                *(",".join(one.replicas.all()) for one in (self, other)),
+            )
+        return bool(shared.result())
+
+    def check(self, participant: str, *, again: bool = False) -> Steps[Database]:
+        """Refuses participants that are no databases, and those that are away."""
+        if not again and (kept := self._databases.get(participant)) and time.monotonic() < kept[1]:
+            return kept[0]
+        answer = yield from self._begin([participant])
+        known = answer["participants"][0]
+        if not (known["prepare"] or known.get("first")):
+            raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
+        identity = known.get("identity") or {}
+        database = Database(known["kind"], identity.get("query"), identity.get("value"))
+        self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY
+        return database
+
+    def is_back(self, participants: Sequence[str]) -> Steps[bool]:
+        """Whether none of these participants is away."""
+        try:
+            yield from self._begin(participants)
+        except Unavailable as error:
+            if error.participants:
+                return False
+            raise
+        return True
+
+    def commit(self, work: Branches, patience: float | None = None) -> Steps[None]:
+        """Commits all parts, or none."""
+        report = work._state.commit.report
+        if not (work.parts or report):
+            return
+        parts = ",".join(document(name, part) for name, part in work.parts.items())
+        claim = f',"next":{work._state.commit.next_claim}' if work._state.commit.next_claim else ""
+        step = f',"step":{report[:-1]}{claim}}}' if report else ""
+        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}{step}}}'
+        exchange = Exchange("commit", work.id, body, patience or self.patience, holds_locks=bool(work.prepared()))
+        status, answer = yield from self.send(exchange)
+        if answer.get("code") == AWAY:
+            self._databases.clear()
+            if not exchange.in_doubt or (yield from self._settle(work)) == "aborted":
+                raise Unavailable(explain(answer), participants=list(work.parts))
+            exchange.holds_locks = False
+            status, answer = yield from self.send(exchange)
+        if status >= 300:
+            if status != 409:
+                # The id may be the reason.
+                self._clock = None
+            error = Conflict if answer.get("retry") == "new-transaction" else Refused
+            raise error(explain(answer), answer)
+        work.results.update(answer["results"])
+        work._state.commit.next = answer.get("next") if claim else None
+        if answer["applying"]:
+            log.info("%s is committed, and soon visible at %s", work.id, ", ".join(answer["applying"]))
+
+    def abort(
+        self,
+        txn: str,
+        participants: Sequence[str],
+        patience: float,
+        step: Mapping[str, Any] | None = None,
+        traceback: str | None = None,
+    ) -> Steps[Outcome]:
+        """Aborts a transaction unless it is committed. Returns which of the two it is."""
+        report = {name: value for name, value in (("step", step), ("traceback", traceback)) if value}
+        # A progress must keep the size with which it was checked.
+        body = (ENCODER.encode if step and "later" in step else json.dumps)({"participants": [*participants], **report})
+        status, answer = yield from self.send(Exchange("abort", checked_id(txn), body, patience))
+        if status not in OUTCOMES:
+            if maybe_applied(answer):
+                raise Unknown(explain(answer), answer, id=txn)
+            raise Refused(explain(answer), answer)
+        return OUTCOMES[status]
+
+    def _settle(self, work: Branches) -> Steps[Outcome]:
+        """Finds out how a transaction ends whose commit request may still be on its way."""
+        try:
+            return (yield from self.abort(work.id, work.prepared(), self.patience))
+        except Refused as error:
+            raise Unknown(str(error), id=work.id) from None
+
+    def _begin(self, participants: Sequence[str]) -> Steps[dict[str, Any]]:
+        body = json.dumps({"participants": list(participants)})
+        status, answer = yield from self.send(Exchange("begin", "", body, min(self.patience, BEGIN_PATIENCE)))
+        if answer.get("code") == AWAY:
+            raise Unavailable(explain(answer), participants=list(participants))
+        if status != 200:
+            raise Refused(explain(answer), answer)
+        self._clock, self._id = Clock(checked_id(answer["id"])), answer.get("cluster") or self._id
+        return answer
+
+    def send(self, exchange: Exchange) -> Steps[Reply]:
+        try:
+            return (yield from Sending(exchange, self.replicas, self.connections).run())
+        except Error:
+            if exchange.call not in ("claim", "renew"):
+                # The next transaction asks the cluster before it begins any work.
+                self._clock = None
+            raise

@@ -1,0 +1,99 @@
+"""What a client asks the cluster about sagas, as in docs/use/sagas-http.md. The fake replaces these methods."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+from urllib.parse import quote
+
+from ..errors import DENIED, TOO_OLD, Refused, Unknown
+from ..steps import Steps
+from .data import Signal
+from .exchange import Cluster
+from .sending import CHANGING, RENEW_TIMEOUT, Call, Exchange, explain
+
+Document = dict[str, Any]
+
+# For so many seconds a heartbeat is repeated, while its function waits.
+HEARTBEAT_PATIENCE = 1.0
+# What the replicas of earlier releases say about the paths and fields of feature level 9.
+UNKNOWN_TO_OLDER = re.compile(
+    r"/v1/\S+ does not exist|unknown field `(history|at_once|per_second|signals|children)`|`otherwise` needs `within`"
+)
+
+
+class Requests:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
+        return self._change("PUT", path(name), f'{{"input":{input},"transaction":{json.dumps(txn)}}}')
+
+    def signal(self, signal: Signal, txn: str | None) -> Steps[Document]:
+        where = f"{path(signal.saga)}/signals"
+        if signal.start is None and txn is None:
+            # Older clusters have only this form.
+            return self._change("POST", f"{where}/{signal.name}?id={quote(signal.id, safe='')}", signal.value)
+        fields = f'"name":"{signal.name}","value":{signal.value},"id":{json.dumps(signal.id)}'
+        start = "" if signal.start is None else f',"start":{{"input":{signal.start}}}'
+        bound = "" if txn is None else f',"transaction":"{txn}"'
+        return self._change("POST", where, f"{{{fields}{start}{bound}}}")
+
+    def cancel(self, name: str) -> Steps[Document]:
+        # A second one could undo the saga's successor.
+        where = f"{path(name)}/cancel"
+        return self._ask(Exchange("change", "", "{}", self._cluster.patience, path=where, may_overlap=False))
+
+    def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
+        where = path(name) + waiting(wait)
+        return self._ask(Exchange("describe", "", "", patience, method="GET", path=where, wait=wait))
+
+    def claim(self, kind: str, plan: str, wait: float) -> Steps[Document]:
+        """Asks only one replica: between two tries, a worker must see that it is to stop."""
+        return self._ask(Exchange("claim", "", plan, patience=0, path=f"/v1/claims/{kind}{waiting(wait)}", wait=wait))
+
+    def renew(self, kind: str, attempts: list[str]) -> Steps[Document]:
+        body = json.dumps({"attempts": attempts})
+        return self._ask(Exchange("renew", "", body, RENEW_TIMEOUT, path=f"/v1/claims/{kind}/renew"))
+
+    def heartbeat(self, kind: str, attempt: str, progress: str | None, timeout: float | None = None) -> Steps[Document]:
+        given = "" if progress is None else f',"progress":{progress}'
+        body = f'{{"attempt":"{attempt}"{given}}}'
+        where = f"/v1/claims/{kind}/heartbeat"
+        return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=where, timeout=timeout))
+
+    def schedule(self, name: str, cron: str, zone: str, input: str) -> Steps[Document]:
+        body = f'{{"cron":{json.dumps(cron)},"zone":{json.dumps(zone)},"input":{input}}}'
+        return self._change("PUT", f"/v1/schedules/{name}", body, "schedule")
+
+    def unschedule(self, name: str) -> Steps[Document]:
+        return self._change("DELETE", f"/v1/schedules/{name}", "", "schedule")
+
+    def schedules(self, kind: str) -> Steps[Document]:
+        where = f"/v1/schedules/{kind}"
+        return self._ask(Exchange("schedules", "", "", self._cluster.patience, method="GET", path=where))
+
+    def _change(self, method: str, path: str, body: str, call: Call = "change") -> Steps[Document]:
+        return self._ask(Exchange(call, "", body, self._cluster.patience, method=method, path=path))
+
+    def _ask(self, exchange: Exchange) -> Steps[Document]:
+        status, answer = yield from self._cluster.send(exchange)
+        if answer.get("code") == DENIED and exchange.in_doubt and exchange.call in CHANGING:
+            # It says nothing about an earlier try.
+            raise Unknown(f"the change may be made, and the call can be retried: {explain(answer)}", answer)
+        if status != 200:
+            is_older = UNKNOWN_TO_OLDER.search(answer.get("detail") or "")
+            refused = Refused(f"{TOO_OLD.format('this request')}: " * bool(is_older) + explain(answer), answer)
+            refused._is_in_doubt = exchange.in_doubt
+            raise refused
+        return answer
+
+
+def path(name: str) -> str:
+    kind, _, key = name.partition("/")
+    return f"/v1/sagas/{kind}/{quote(key, safe='')}"
+
+
+def waiting(seconds: float) -> str:
+    return f"?wait={round(seconds * 1000)}ms"

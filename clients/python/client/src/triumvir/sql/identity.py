@@ -1,0 +1,70 @@
+"""Finds out whether a connection leads to the database that the cluster knows under the participant's name.
+
+Work in any other database would stay prepared for ever.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from ..causes import causes, mysql_number, sqlstate
+from ..cluster.exchange import Database
+from ..errors import NotPrepared
+from ..steps import Steps
+from ..transactions.terms import Terms
+from .drivers import session_of
+
+Ask = Callable[[str], Steps[Any]]
+# The errors that say that a privilege is missing.
+DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
+
+# The sessions that have passed, with their participants.
+passed: set[tuple[object, ...]] = set()
+PASSED_MAX = 10_000
+
+
+def is_mariadb(connection: Any, ask: Ask) -> Steps[bool]:
+    method = getattr(connection, "get_server_info", None)
+    return "MariaDB" in (method() if method else (yield from ask("SELECT version()")))
+
+
+def is_denied(error: BaseException) -> bool:
+    return any(sqlstate(cause) in DENIED or mysql_number(cause) in DENIED for cause in causes(error))
+
+
+def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
+    """Raises `NotPrepared` for another database. Returns whether it has had to ask the connection."""
+    cluster, name = terms.state.cluster, terms.participant
+    database: Database = yield from cluster.check(name)
+    session = session_of(connection)
+    if not database.query or (name, database, session) in passed:
+        return False
+    try:
+        found = yield from ask(database.query)
+    except Exception as error:
+        if not is_denied(error):
+            raise
+        # The cluster may have been upgraded, and have another query for the next transaction.
+        yield from cluster.check(name, again=True)
+        raise NotPrepared(
+            f"{name}: this user may not check that its connection leads to the participant's database. "
+            f"Grant the right, or upgrade the cluster: {error}"
+        ) from error
+    if found != database.identity:
+        # The database may have moved.
+        database = yield from cluster.check(name, again=True)
+    if database.query and found != database.identity:
+        hidden = ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
+        in_test = ". In a test, use `triumvir.testing.Fake`, or a cluster on the test databases"
+        raise NotPrepared(
+            f"the connection for {name} leads to another database than the cluster's {name}: it reaches "
+            f"{found or 'no database'}, and the cluster {database.identity}. Check its URL"
+            + (hidden if "no table triumvir_branch" in (found or "") else "")
+            + (in_test if "test_" in (found or "") else "")
+        )
+    if len(passed) >= PASSED_MAX:
+        passed.clear()
+    if session:
+        passed.add((name, database, session))
+    return True

@@ -1,0 +1,94 @@
+"""The parts of a transaction at its participants."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from ..ids import checked_id, checked_name
+from ..values import document
+from .state import State
+
+log = logging.getLogger("triumvir")
+# Parts that are lists: a second `add` appends to them.
+LISTS = ("publish", "sql", "operations")
+
+
+@dataclass(eq=False)
+class Branches:
+    """What a transaction does at its participants. Each part is a document, as in docs/use/http.md."""
+
+    id: str
+    """The id of the transaction."""
+    first_attempt: str
+    """The id of the first transaction that tried the same work."""
+    parts: dict[str, dict[str, Any]]
+    results: dict[str, Any]
+    """After the commit: what the participants have returned, such as the rows of a query."""
+    _state: State = field(repr=False)
+
+    def gid(self, participant: str) -> str:
+        """The name under which the application prepares its work in PostgreSQL."""
+        self._check_new(participant)
+        return f"triumvir/{checked_name(participant)}/{checked_id(self.id)}"
+
+    def add(self, participant: str, **part: Any) -> None:
+        """Adds a part that the participant does itself, as soon as the transaction commits.
+
+        For example `add("events", publish=[{"to": "orders.created", "data": 42}])`, or
+        `add("payments", request={"account": "ann", "amount": 20})`.
+        """
+        with self._state.watch(f"add({participant!r})"):
+            self._check_own("add")
+            document(participant, part)
+            self._check_content(participant, part.get("publish"))
+            earlier = self.parts.get(participant, {})
+            key = next(iter(part), "")
+            if key in LISTS and earlier.keys() == part.keys() == {key}:
+                part = {key: [*earlier[key], *part[key]]}
+            else:
+                self._check_new(participant)
+            self.parts[participant] = part
+
+    def on_commit(self, function: Callable[[], object]) -> None:
+        """Calls `function` once the transaction is committed, and not at all otherwise."""
+        self._state.check_open()
+        self._check_own("on_commit")
+        self._state.after.hooks.append(function)
+
+    def prepared(self) -> list[str]:
+        """The participants where the application has prepared work."""
+        return [name for name, part in self.parts.items() if "prepared" in part]
+
+    def _check_not_local(self, what: str) -> None:
+        if database := self._state.databases.local:
+            raise TypeError(
+                f"a local step works only on its own connection to {database}: move {what} into a step that is a "
+                "transaction. For a message or a saga, you can also write a row of the outbox on that connection"
+            )
+
+    def _check_new(self, participant: str) -> None:
+        state = self._state
+        self._check_not_local(f"the work at {participant}")
+        if state.step.is_call:
+            raise TypeError(f"a saga's call has no parts: move the work at {participant} into a step")
+        if participant in self.parts or participant in state.databases.borrowed or participant in state.databases.held:
+            raise ValueError(
+                f"{participant} already has its part of this transaction: do all its work in one block, or register "
+                "the database with the client, and pass no connection to any of its blocks"
+            )
+
+    def _check_content(self, participant: str, messages: object) -> None:
+        """`None` is what a broker's client returns for a message without content, so it is rarely meant as JSON."""
+        listed = messages if isinstance(messages, Sequence) else ()
+        if any(isinstance(one, Mapping) and one.get("data", 0) is None for one in listed):
+            why = f'{participant}: `data` is None. Write `b"null"` for JSON, `b""` for no content, or `tombstone`'
+            if self._state.is_strict:
+                raise TypeError(why)
+            log.warning("publishing null to %s", why)
+
+    def _check_own(self, method: str) -> None:
+        if self._state.is_foreign:
+            raise TypeError(f"`{method}` is for the service that commits: this one has only joined the transaction")

@@ -1,0 +1,238 @@
+"""What a transaction has done so far, and whether it can still commit."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Sized
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from ..errors import AlreadyDone, NotPrepared
+from ..receiving import Key
+from .context import Runner, runner
+from .reserve import Reserve
+
+if TYPE_CHECKING:
+    from ..cluster.data import Signal
+    from ..cluster.exchange import Cluster
+    from ..registered.held import Held
+    from ..steps import Steps
+
+
+Phase = Literal["open", "committing", "committed", "aborted", "unknown"]
+Isolation = Literal["read committed", "repeatable read", "serializable"]
+
+
+@dataclass(eq=False)
+class Fate:
+    """What has become of the work of one block. An ORM's objects keep it for longer than the transaction."""
+
+    is_rolled_back: bool = False
+
+
+class Running(NamedTuple):
+    """A piece of a transaction's work that has begun."""
+
+    what: str
+    """Its name in messages."""
+    block_at: str | None = None
+
+
+NESTED = Running("a nested transaction")
+
+
+@dataclass
+class Databases:
+    """Where a transaction works."""
+
+    borrowed: set[str] = field(default_factory=set)
+    """Where a block has got its connection from Django or from the application."""
+    held: dict[str, Held] = field(default_factory=dict)
+    """The registered databases that it has entered."""
+    reserve: Reserve = field(default_factory=Reserve)
+    expected: set[str] = field(default_factory=set)
+    """The databases that it must enter."""
+    prepared: list[str] = field(default_factory=list)
+    """Where this process has prepared work, or has tried to."""
+    fates: list[Fate] = field(default_factory=list)
+    local: str | None = None
+    """If it is the work of a local step: its only database."""
+    leak: str | None = None
+    """Why work may have been committed outside of it."""
+
+
+@dataclass
+class Retry:
+    """What decides whether the work of a transaction is retried."""
+
+    is_possible: bool = False
+    """Whether this process does the work again after a failure that may pass."""
+    database_errors: list[BaseException] = field(default_factory=list)
+    """The errors that are known to come from the connections of its blocks."""
+    refused_locks: list[BaseException] = field(default_factory=list)
+    """Those of them that answer a NOWAIT."""
+    conflict: BaseException | None = None
+    """One of them that only a new transaction can cure."""
+    brought: set[str] = field(default_factory=set)
+    """Where a block has found uncommitted changes on its connection."""
+    owed: set[str] = field(default_factory=set)
+    """Where an earlier attempt has found such changes. They were rolled back with it."""
+    lasting: str | None = None
+    """Why the work must not be done again."""
+
+
+@dataclass
+class Commit:
+    """What a transaction sends to the cluster at its end, and what it learns from the answer."""
+
+    may_be_prompt: bool = False
+    """Whether work that is prepared at the end may say that the commit request follows at once."""
+    is_prompt: bool = False
+    """Whether some work has said so."""
+    is_late: bool = False
+    """Whether the cluster has then given up waiting for the request."""
+    needs_abort: bool = True
+    """Whether the cluster must be told if it fails."""
+    starts: list[tuple[str, str]] = field(default_factory=list)
+    """The names and inputs of the sagas that it starts. They are sent before the commit request."""
+    signals: list[Signal] = field(default_factory=list)
+    """The signals that arrive with its commit. They are sent after the starts."""
+    sent_signals: int = 0
+    """How many more a step has sent at their calls."""
+    savepoints: list[Sized] = field(default_factory=list)
+    """For each outermost block of Django, its open savepoints. Their rollback drops starts and signals."""
+    may_be_bound: bool = False
+    """Whether a saga may wait for its outcome."""
+    report: str | None = None
+    """The JSON of the object `step` in the commit request, without `next`. It has at least one field."""
+    next_claim: str | None = None
+    """The JSON of a claim for the saga's next step, which goes with the commit request."""
+    next: dict[str, Any] | None = None
+    """The attempt that the answer has had."""
+    malformed: str | None = None
+    """Why the cluster has refused the commit request as malformed."""
+
+
+@dataclass
+class SagaStep:
+    """What the worker knows about a transaction that is an attempt at a step of a saga."""
+
+    millis: int = 0
+    """How long the attempt may take. It is 0 in any other transaction."""
+    is_call: bool = False
+    acts_alone: bool = False
+    """Whether it is a call or a local step, which has taken effect before its commit request."""
+    failures: int = 0
+    """How many attempts at the step have failed before."""
+    has_lease: bool = False
+    """Whether the cluster has granted the attempt a lease, and so knows `next`, `fatal` and `traceback`."""
+    has_visit: bool = False
+    """Whether the attempt has a visit, so that the cluster knows choices, `later` and heartbeats."""
+    cancelled: str | None = None
+    """Why its saga is to be undone, if a heartbeat has learnt that."""
+    before_abort: Callable[[], Steps[None]] | None = None
+    """Sends the progress of a heartbeat that was dropped."""
+    is_handed_back: bool = False
+    """Whether a heartbeat has told the call that its worker is stopping."""
+    progress: str | None = None
+    """The JSON of the latest progress that the call has given to a heartbeat."""
+    has_wrong_result: bool = False
+    """Whether the function has returned or chosen what can never commit."""
+
+
+@dataclass
+class Callbacks:
+    """The functions that are called after the end of a transaction."""
+
+    hooks: list[Callable[[], object]] = field(default_factory=list)
+    events: list[Callable[[], object]] = field(default_factory=list)
+    """They tell libraries about the commit, before the hooks."""
+    endings: list[Callable[[], object]] = field(default_factory=list)
+    """They are called before the hooks, whatever the outcome is."""
+
+
+@dataclass(eq=False)
+class State:
+    """What a transaction shares with the nested calls that join it."""
+
+    cluster: Cluster
+    is_strict: bool = False
+    """Whether its client has registered databases."""
+    is_foreign: bool = False
+    """Whether another service commits it."""
+    phase: Phase = "open"
+    failure: tuple[str, BaseException | None] | None = None
+    """Why it cannot commit any more."""
+    running: list[Running] = field(default_factory=list)
+    """The blocks and nested calls that have not ended."""
+    once: tuple[str, Key] | None = None
+    """The participant whose block has `once`, and the message."""
+    process: int = field(default_factory=os.getpid)
+    runner: Runner = field(default_factory=runner)
+    databases: Databases = field(default_factory=Databases)
+    retry: Retry = field(default_factory=Retry)
+    commit: Commit = field(default_factory=Commit)
+    step: SagaStep = field(default_factory=SagaStep)
+    after: Callbacks = field(default_factory=Callbacks)
+
+    def doom(self, what: str, error: BaseException | None = None) -> None:
+        self.failure = self.failure or (what, error)
+
+    def stop(self) -> None:
+        """The work has failed."""
+        if self.phase == "open":
+            self.phase = "aborted"
+
+    def due_hooks(self) -> list[Callable[[], object]]:
+        """After the end, the list that has the next function to call."""
+        return self.after.endings or ((self.after.events or self.after.hooks) if self.phase == "committed" else [])
+
+    def is_open_at(self, participant: str) -> bool:
+        return any(one.block_at == participant for one in [*self.running])
+
+    def defers(self, signal: Signal) -> bool:
+        """Whether the signal is sent with the commit. Otherwise, a step can handle its refusal."""
+        earlier = [*(name for name, _ in self.commit.starts), *(one.saga for one in self.commit.signals)]
+        return not self.step.millis or signal.start is not None or signal.saga in earlier or any(self.commit.savepoints)
+
+    def check_open(self) -> None:
+        if self.phase != "open":
+            raise NotPrepared(
+                "the transaction has ended, so this work cannot be part of it: wait for all its tasks and threads "
+                "inside the transaction. For work that is separate, use `independent()`"
+            )
+
+    def seal(self) -> None:
+        """Ends the work. Raises `NotPrepared` unless all of it has succeeded."""
+        self.check_open()
+        # In this order: another thread first says that it runs, and then looks at the phase.
+        self.phase = "aborted"
+        if running := ", ".join(one.what for one in [*self.running]):
+            raise NotPrepared(f"the transaction ends before {running}: use `with` or `await`, and wait for all tasks")
+        if self.failure:
+            what, error = self.failure
+            if isinstance(error, AlreadyDone) and self.once and error.args == self.once[1]:
+                raise AlreadyDone(*error.args) from error
+            raise NotPrepared(f"nothing is committed: {what}") from error
+        if lost := ", ".join(sorted(self.retry.owed - self.retry.brought)):
+            raise NotPrepared(
+                f"{lost}: the changes from before the block were rolled back with a failed attempt, and the retry has "
+                "not made them again. Move them into the block"
+            )
+        if missing := ", ".join(sorted(self.databases.expected - self.databases.borrowed - self.databases.held.keys())):
+            raise NotPrepared(f"nothing is committed: the transaction names {missing}, but has no block there")
+        self.phase = "committing"
+
+    @contextmanager
+    def watch(self, what: str | Running) -> Iterator[None]:
+        """Something that the transaction cannot commit without."""
+        self.running.append(work := Running(what) if isinstance(what, str) else what)
+        try:
+            self.check_open()
+            yield
+        except BaseException as error:
+            self.doom(f"{work.what} has failed with {error!r}, and the program went on", error)
+            raise
+        finally:
+            self.running.remove(work)
