@@ -1,8 +1,39 @@
 """The scanners of SQL."""
 
+import json
+from pathlib import Path
+
 import pytest
 
 from triumvir.registered import settings
+
+SHARED = json.loads((Path(__file__).parents[3] / "statements.json").read_text(encoding="utf-8"))["cases"]
+# The kinds for which the package has another word.
+KINDS = {
+    "other-end": "forbidden",
+    "rollback-to": "rollback to",
+    "isolate": "set local",
+    "set-local": "set local",
+    "set-session": "set",
+    "ordinary": "work",
+}
+
+
+@pytest.mark.parametrize("case", SHARED, ids=lambda case: case["name"])
+def test_the_shared_cases(case):
+    kinds = case["kinds"]
+    if len(kinds) > 1:
+        kind = "work" if {*kinds} <= {"ordinary", "set-session"} else "forbidden"
+    else:
+        # SET STATEMENT counts as the query that it contains.
+        kind = "work" if case["name"] == "SET STATEMENT" else KINDS.get(kinds[0], kinds[0])
+    for is_mysql in {"postgres": [False], "mariadb": [True], "both": [False, True]}[case["server"]]:
+        found = classify(case["sql"], is_mysql)
+        assert (found.kind, found.name) == (kind, case.get("savepoint") or case.get("isolation", ""))
+        assert found.changes_session == ("set-session" in kinds)
+        assert (found.has_lock, found.isolates) == ("lock" in kinds, "isolate" in kinds)
+
+
 from triumvir.sql.scanner import classify
 
 

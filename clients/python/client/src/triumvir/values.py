@@ -13,7 +13,7 @@ from typing import Any
 
 BYTES = (bytes, bytearray, memoryview)
 # A placeholder of MySQL, and the quotes and comments in which a question mark is none.
-TOKEN = re.compile(r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--\s|#)[^\n]*|/\*.*?\*/|\?""", re.DOTALL)
+TOKEN = re.compile(r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--(?=\s)|#)[^\n]*|/\*.*?\*/|\?""", re.DOTALL)
 
 
 def document(participant: str, part: Mapping[str, Any]) -> str:

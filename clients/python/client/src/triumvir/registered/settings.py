@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from ..sql.scanner import POSTGRES_QUOTED
+from ..sql.scanner import without_quotes
 
 SET_LOCAL = re.compile(r"(?:^|;)\s*set\s+local\s+(session\s+authorization\b|[\w.]+)")
 # What follows SET LOCAL without being the name of a setting.
@@ -29,7 +29,7 @@ NAME = re.compile(r"[\w.]+")
 
 def changed(text: str, values: Any) -> list[str]:
     """The names, as far as the text and the bound values tell them."""
-    plain = POSTGRES_QUOTED.sub(lambda found: found[0][1:-1] if found[0][0] == '"' else " ", text).lower()
+    plain = without_quotes(text, False, lambda token: token[1:-1] if token[0] == '"' else " ")
     words = (" ".join(name.split()) for name in SET_LOCAL.findall(plain))
     names = [*(ALIASES.get(name, name) for name in words), *configured(text, values)]
     return [name for name in dict.fromkeys(names) if NAME.fullmatch(name) and name not in UNRESTORABLE]

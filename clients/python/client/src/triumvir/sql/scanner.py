@@ -4,26 +4,30 @@ from __future__ import annotations
 
 import functools
 import re
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 # Quotes and comments. MariaDB and MySQL run what a comment with `!` contains.
 POSTGRES_QUOTED = re.compile(
-    r"""(?<!\w)[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|(?<!\w)(\$(?:[^\W\d]\w*)?\$).*?\1|--[^\n]*|/\*.*?\*/""", re.S
+    r"""(?<!\w)[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|(?<!\w)(\$(?:[^\W\d]\w*)?\$).*?\1|--[^\n\r]*|/\*""", re.S
 )
 MYSQL_QUOTED = re.compile(
-    r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--\s|#)[^\n]*|/\*M?!\d*|\*/|/\*.*?\*/""", re.S
+    r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--(?=\s|$)|#)[^\n]*|/\*M?!\d*|\*/|/\*.*?\*/""", re.S
 )
 # The body of a routine has semicolons and an END of its own.
-ROUTINE = re.compile(r"\bbegin\s+(not\s+)?atomic\b")
+ROUTINE = re.compile(r"\bbegin\s+(?:not\s+atomic\b.*|atomic\b(?:.*?;)??\s*end\b)", re.S)
+# In MariaDB, these settings hold only for the statement after them.
+SET_STATEMENT = re.compile(r"^set\s+statement\s.*?\bfor\s+", re.S)
+COMMENT_EDGE = re.compile(r"/\*|\*/")
 WORK = r"(?:\s+(?:work|transaction))?"
 # The first that matches counts.
 PATTERNS = {
     "begin": r"(?:begin|start\s+transaction)\b.*",
     "commit": rf"(?:commit|end){WORK}",
     "rollback": rf"(?:rollback|abort){WORK}",
-    "savepoint": r"savepoint\s*(\S+)",
-    "release": r"release\s+(?:savepoint\s*)?(\S+)",
-    "rollback to": rf"rollback{WORK}\s+to\s+(?:savepoint\s*)?(\S+)",
+    "savepoint": r"savepoint\s+(\S+)",
+    "release": r"release\s+(?:savepoint\s+)?(\S+)",
+    "rollback to": rf"rollback{WORK}\s+to\s+(?:savepoint\s+)?(\S+)",
     "forbidden": r"(?:commit|end|rollback|abort|savepoint|release|prepare\s+transaction|xa)\b.*",
     "lock": r"lock\b.*",
     "set local": r"set\s+(?:local|transaction|constraints)\b.*",
@@ -69,8 +73,7 @@ def text_of(statement: Any, cursor: object) -> str:
 
 def may_write(text: str, is_mysql: bool) -> bool:
     """It cannot tell what a function does."""
-    plain = (MYSQL_QUOTED if is_mysql else POSTGRES_QUOTED).sub(unquoted, text).lower()
-    return any(WRITE.match(part.lstrip()) for part in plain.split(";"))
+    return any(map(WRITE.match, split(without_quotes(text, is_mysql, unquoted), is_mysql)))
 
 
 def classify(text: str, is_mysql: bool) -> Statement:
@@ -78,10 +81,9 @@ def classify(text: str, is_mysql: bool) -> Statement:
 
 
 def read(text: str, is_mysql: bool) -> Statement:
-    plain = (MYSQL_QUOTED if is_mysql else POSTGRES_QUOTED).sub(unquoted, text).lower()
-    if ROUTINE.search(plain):
-        return Statement("work")
-    found = [one_of(part.strip()) for part in plain.split(";") if part.strip()]
+    plain = ROUTINE.sub("?", without_quotes(text, is_mysql, unquoted))
+    parts = split(plain, is_mysql)
+    found = [one_of(part) for part in parts]
     kinds = [kind for kind, _ in found]
     if len(found) == 1:
         kind, name = found[0]
@@ -93,16 +95,35 @@ def read(text: str, is_mysql: bool) -> Statement:
     changes_session = "set" in kinds or bool(SET_CONFIG.search(plain))
     has_nowait, may_set_locally = bool(re.search(r"\bnowait\b", plain)), "set local" in kinds or "set_config" in plain
     locks_first = kind != "forbidden" and next((one for one in kinds if one in ("lock", "work")), None) == "lock"
-    isolates = kind in ("set", "set local", "lock") and any(ISOLATING.match(one.strip()) for one in plain.split(";"))
+    isolates = kind in ("set", "set local", "lock") and any(map(ISOLATING.match, parts))
     return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally, locks_first, isolates)
 
 
 cached = functools.lru_cache(maxsize=1024)(read)
 
 
-def unquoted(found: re.Match[str]) -> str:
+def without_quotes(text: str, is_mysql: bool, replace: Callable[[str], str]) -> str:
+    """Returns the text in lowercase, with each quote and comment replaced."""
+    pieces, end = [], 0
+    while found := (MYSQL_QUOTED if is_mysql else POSTGRES_QUOTED).search(text, end):
+        pieces += [text[end : found.start()], replace(found[0])]
+        # The comments of PostgreSQL nest, so its pattern matches only their beginning.
+        end, depth = found.end(), int(found[0] == "/*")
+        while depth and (edge := COMMENT_EDGE.search(text, end)):
+            end, depth = edge.end(), depth + (1 if edge[0] == "/*" else -1)
+    return "".join([*pieces, text[end:]]).lower()
+
+
+def split(plain: str, is_mysql: bool) -> list[str]:
+    parts = [part.strip() for part in plain.split(";") if part.strip()]
+    if is_mysql:
+        # There, LOCAL is another word for SESSION.
+        return [re.sub(r"^set\s+local\b", "set session", SET_STATEMENT.sub("", part)) for part in parts]
+    return parts
+
+
+def unquoted(token: str) -> str:
     """A quoted name stays as one word, which is no keyword unless it is plain."""
-    token = found[0]
     if token[0] in '"`':
         return " " + re.sub(r"\W", "_", token[1:-1]) + " "
     return " " if token[0] in "-/#*" else " ? "
