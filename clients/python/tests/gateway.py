@@ -7,9 +7,11 @@ from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
-def post(replica, path, body):
+def post(replica, path, body, method="POST"):
     with closing(HTTPConnection(replica)) as connection:
-        connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+        connection.request(
+            method, path, json.dumps(body) if method in ("POST", "PUT") else None, {"Content-Type": "application/json"}
+        )
         answer = connection.getresponse()
         return answer.status, json.load(answer)
 
@@ -28,13 +30,17 @@ def gateway(replica, change=lambda path, answer: answer, instead=lambda path, as
 
         def do_POST(self):
             paths.append(self.path)
-            asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            status, document = instead(self.path, asked) or change(self.path, post(replica, self.path, asked))
+            asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
+            status, document = instead(self.path, asked) or change(
+                self.path, post(replica, self.path, asked, self.command)
+            )
             body = json.dumps(document).encode()
             self.send_response(status)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
+
+        do_GET = do_PUT = do_DELETE = do_POST
 
         def log_message(self, *_):
             pass

@@ -3,6 +3,7 @@
 import pytest
 
 from triumvir import Triumvir
+from triumvir.cluster import released
 
 
 @pytest.fixture(scope="session")
@@ -16,3 +17,7 @@ def test_the_package_has_the_program_the_client_and_the_fixture(triumvir_cluster
         transaction.add("orders", operations=[{"put": {"key": "42", "value": "book"}}])
         transaction.add("stock", operations=[{"add": {"key": "book", "delta": -1}}])
     assert triumvir.abort(transaction.id) == "committed"
+
+
+def test_the_package_has_its_data():
+    assert released.markers().keys() == {"postgres", "mariadb"}

@@ -28,6 +28,7 @@ from stacks import done
 
 import triumvir.django
 from triumvir import AsyncTriumvir, Driver, NotPrepared, Refused, Triumvir
+from triumvir.cluster import released
 from triumvir.sql import standby
 from triumvir.testing import Fake
 
@@ -165,8 +166,29 @@ async def test_a_marker_that_the_cluster_refuses_is_stuck_and_has_taken_effect(f
     flow.local("a", pause=LONG)
     async with flow.working():
         found = await flow.until(saga := await flow.start(), lambda found: found.error)
-    assert re.search(r"duplicate key.*\. The step itself has taken effect$", found.stuck or ""), found.error
+    assert found.took_effect and "duplicate key" in found.stuck, found.error
     assert written_locally(saga) == ["a"]
+
+
+@using([THREADS])
+@pytest.mark.parametrize(("level", "requests", "step"), [(10, 0, "a"), (11, 1, "A")])
+async def test_the_cluster_hands_out_the_sql_once(flow, triumvir_cluster, level, requests, step):
+    def change(path, answer):
+        status, document = answer
+        if path == "/v1/markers":
+            for kind, statements in released.markers().items():
+                assert document[kind] == statements
+                document[kind]["insert"] = statements["insert"].replace("{step}", "upper({step})")
+        return status, {**document, "feature_level": level}
+
+    with gateway(triumvir_cluster.replicas[0], change) as (address, paths):
+        flow.saga = flow.stack.new_client([address]).saga(flow.kind)
+        flow.local("a")
+        async with flow.working(1):
+            for key in 1, 2:
+                await flow.reaches(await flow.start(key), "done")
+    assert paths.count("/v1/markers") == requests
+    assert servers.query("stock", f"select step from triumvir_step where kind = '{flow.kind}'") == [(step,)] * 2
 
 
 def doubt_each_commit(monkeypatch):
@@ -470,14 +492,14 @@ async def test_an_old_attempt_neither_commits_nor_refuses(flow, triumvir_cluster
 @using([THREADS, *ASYNC])
 @pytest.mark.parametrize("needs_row_log", [False, True] if IS_MYSQL else [False])
 async def test_expired_markers_go_and_needed_ones_stay(flow, monkeypatch, needs_row_log):
-    monkeypatch.setattr("triumvir.sagas.markers.BATCH", 2)
     if needs_row_log:
         # The shared server has no binary log.
         monkeypatch.setattr("triumvir.sagas.markers.READ_COMMITTED", "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1665")
     now, other = int(time.time() * 1000), uuid.uuid4().hex
-    for kind, days in [*[(flow.kind, 8)] * 5, (flow.kind, 6), (other, 8)]:
-        values = f"'{uuid.uuid4()}', '{kind}', {now - days * DAY}, 's', 'd{days}', false, 'null'"
-        servers.query("stock", f"insert into triumvir_step values ({values})")
+    # The expired ones need three batches.
+    ages = [*[(flow.kind, 8)] * 1001, (flow.kind, 6), (other, 8)]
+    rows = [f"('{uuid.uuid4()}', '{kind}', {now - days * DAY}, 's', 'd{days}', false, 'null')" for kind, days in ages]
+    servers.query("stock", f"insert into triumvir_step values {','.join(rows)}")
     left = f"select step from triumvir_step where kind in ('{flow.kind}', '{other}') order by step"
     flow.local("a")
     async with flow.working():

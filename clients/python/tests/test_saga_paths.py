@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 import servers
-from gateway import gateway
+from gateway import gateway, post
 from sagas import LONG, Flow, fail, nest, written, written_locally
 from stacks import done
 from test_sagas import DAY, everywhere, flow, refused, using  # noqa: F401
@@ -499,8 +499,8 @@ async def test_heartbeats_outlast_the_timeout_and_leave_their_progress(flow):
 @everywhere
 async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flow, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.heartbeats.FLUSH_TIMEOUT", LONG)
-    # A slow heartbeat would also go to a second replica, and that copy could arrive after a newer one.
-    monkeypatch.setattr("triumvir.cluster.sending.HEDGE", LONG)
+    # Each heartbeat also goes to the other replicas, and those copies can arrive after a newer one.
+    monkeypatch.setattr("triumvir.cluster.sending.HEDGE", 0)
     seen = []
 
     async def encode(call):
@@ -514,6 +514,29 @@ async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flo
     async with flow.working():
         await flow.reaches(await flow.start(), "undone")
     assert seen == [None, 5, 10, 20]
+
+
+@using("psycopg", worlds=["cluster"])
+async def test_a_delayed_heartbeat_does_not_bring_its_progress_back(flow, triumvir_cluster, monkeypatch):
+    monkeypatch.setattr("triumvir.sagas.heartbeats.EVERY", 0)
+    monkeypatch.setattr("triumvir.cluster.requests.HEARTBEAT_PATIENCE", LONG)
+    replica, delayed = triumvir_cluster.replicas[0], []
+
+    def delay(path, asked):
+        if path.endswith("/heartbeat") and not delayed:
+            delayed.extend([path, asked])
+            return 504, {}
+
+    def encode(call):
+        call.heartbeat("earlier")
+        call.heartbeat("later")
+        return [post(replica, *delayed)[0], flow.saga.handle(1).describe().progress]
+
+    with gateway(replica, instead=delay) as (address, _):
+        video = Triumvir([address]).saga(flow.kind)
+        video.call(timeout=LONG)(encode)
+        with video.working(1, lease=LONG):
+            assert (await flow.reaches(await flow.start(), "done")).results == {"encode": [200, "later"]}
 
 
 @threads
@@ -826,7 +849,9 @@ async def test_an_ended_saga_starts_its_history(flow):
 @using("psycopg", worlds=["cluster"])
 async def test_an_attempt_of_an_older_cluster_fails_with_its_feature_level(flow, triumvir_cluster):
     def older(path, answer):
-        return answer[0], {name: value for name, value in answer[1].items() if name not in ("visit", "now_millis")}
+        return answer[0], {
+            name: value for name, value in answer[1].items() if name not in ("visit", "now_millis", "feature_level")
+        }
 
     def unknown(path, asked):
         if path.endswith("/signals"):

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from triumvir.registered import settings
+from triumvir.sql.scanner import classify
 
 SHARED = json.loads((Path(__file__).parents[3] / "statements.json").read_text(encoding="utf-8"))["cases"]
 # The kinds for which the package has another word.
@@ -32,9 +33,6 @@ def test_the_shared_cases(case):
         assert (found.kind, found.name) == (kind, case.get("savepoint") or case.get("isolation", ""))
         assert found.changes_session == ("set-session" in kinds)
         assert (found.has_lock, found.isolates) == ("lock" in kinds, "isolate" in kinds)
-
-
-from triumvir.sql.scanner import classify
 
 
 @pytest.mark.parametrize(

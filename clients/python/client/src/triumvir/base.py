@@ -11,6 +11,7 @@ from typing import Any
 
 from .cluster.connections import Connections
 from .cluster.credentials import Credentials
+from .cluster.data import LEASE_LEVEL
 from .cluster.exchange import ABORT_PATIENCE, Cluster
 from .cluster.requests import Requests
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
@@ -142,8 +143,14 @@ class Client:
             yield from self._cluster.commit(transaction)
         except Error as error:
             state.phase = "unknown" if isinstance(error, Unknown) else "aborted"
-            if isinstance(error, Refused) and error.answer.get("code") == "TV0012":
-                state.commit.malformed = error.answer.get("detail") or ""
+            if (
+                state.step.acts_alone
+                and isinstance(error, Refused)
+                and (error.code == "TV0012" or error.reason_code == "bad-result")
+            ):
+                state.step.took_effect = (
+                    f"the cluster refuses the commit request as malformed: {error.answer.get('detail')!s:.200}"
+                )
             # After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
             if isinstance(error, Conflict) or (isinstance(error, Unknown) and not error.answer):
                 state.commit.needs_abort = False
@@ -238,7 +245,11 @@ class Client:
         own, step = state.databases.prepared, release(state, error) if state.step.millis else None
         # If this word is lost, the work is done again.
         patience = self._cluster.patience if step and "stuck" in step else ABORT_PATIENCE
-        traceback = trace(error) if step and state.step.has_lease and not step.keys() & {"refused", "later"} else None
+        traceback = (
+            trace(error)
+            if step and state.step.level >= LEASE_LEVEL and not step.keys() & {"refused", "later"}
+            else None
+        )
         named = sorted({*own, *transaction.prepared()})
         try:
             return (yield from self._cluster.abort(transaction.id, named, patience, step, traceback))

@@ -13,6 +13,9 @@ TOO_OLD = "{} needs feature level 9, and the cluster is below it: upgrade all it
 class Error(Exception):
     """The base of all errors of this package."""
 
+    reason_code: str | None = None
+    """The cluster's word for the problem, such as `other-input`. Later releases may add words."""
+
 
 class NotPrepared(Error):
     """Nothing is committed, because of a mistake in the work. The message names it."""
@@ -57,6 +60,7 @@ class Unknown(Error):
         """The id of the transaction."""
         self.answer: Mapping[str, Any] = answer or {}
         """The final answer of the cluster. It is empty if none came."""
+        self.reason_code = self.answer.get("reason")
 
     def __str__(self) -> str:
         message = super().__str__()
@@ -81,6 +85,7 @@ class Refused(Error):
         """The whole answer of the cluster, as docs/use/http.md describes it."""
         self.code: str | None = self.answer.get("code")
         """The cluster's error code, such as `TV0064`."""
+        self.reason_code = self.answer.get("reason")
         cause = self.answer.get("cause") or {}
         self.participant: str | None = cause.get("participant")
         """The participant that has refused its part, if it was one."""

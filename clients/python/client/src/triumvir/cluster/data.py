@@ -14,9 +14,19 @@ from typing import Any, NamedTuple, Union
 
 from ..errors import Malformed
 
+Document = dict[str, Any]
 Key = Union[str, int, uuid.UUID]
 Duration = Union[datetime.timedelta, float]
 """A number is seconds."""
+
+# These are feature levels of a cluster. The first one has sagas.
+SAGA_LEVEL = 7
+# This one adds leases, `next`, `fatal` and `traceback`.
+LEASE_LEVEL = 8
+# This one adds visits, choices, `later` and heartbeats.
+VISIT_LEVEL = 9
+# This one adds `took_effect`, the numbers of heartbeats, and the SQL of markers.
+FIELDS_LEVEL = 11
 
 WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")

@@ -3,29 +3,25 @@
 from __future__ import annotations
 
 import json
-import re
-from typing import Any
 from urllib.parse import quote
 
 from ..errors import DENIED, TOO_OLD, Refused, Unknown
 from ..steps import Steps
-from .data import Signal
+from . import released
+from .data import FIELDS_LEVEL, Document, Signal
 from .exchange import Cluster
 from .sending import CHANGING, RENEW_TIMEOUT, Call, Exchange, explain
 
-Document = dict[str, Any]
-
 # For so many seconds a heartbeat is repeated, while its function waits.
 HEARTBEAT_PATIENCE = 1.0
-# What the replicas of earlier releases say about the paths and fields of feature level 9.
-UNKNOWN_TO_OLDER = re.compile(
-    r"/v1/\S+ does not exist|unknown field `(history|at_once|per_second|signals|children)`|`otherwise` needs `within`"
-)
+# The fields of a plan that need feature level 9.
+NEWER_FIELDS = ("history", "at_once", "per_second", "signals", "children")
 
 
 class Requests:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
+        self._markers: Document = {}
 
     def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
         return self._change("PUT", path(name), f'{{"input":{input},"transaction":{json.dumps(txn)}}}')
@@ -57,9 +53,12 @@ class Requests:
         body = json.dumps({"attempts": attempts})
         return self._ask(Exchange("renew", "", body, RENEW_TIMEOUT, path=f"/v1/claims/{kind}/renew"))
 
-    def heartbeat(self, kind: str, attempt: str, progress: str | None, timeout: float | None = None) -> Steps[Document]:
+    def heartbeat(
+        self, kind: str, attempt: str, progress: str | None, number: int | None, timeout: float | None = None
+    ) -> Steps[Document]:
         given = "" if progress is None else f',"progress":{progress}'
-        body = f'{{"attempt":"{attempt}"{given}}}'
+        numbered = "" if number is None else f',"number":{number}'
+        body = f'{{"attempt":"{attempt}"{given}{numbered}}}'
         where = f"/v1/claims/{kind}/heartbeat"
         return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=where, timeout=timeout))
 
@@ -74,6 +73,13 @@ class Requests:
         where = f"/v1/schedules/{kind}"
         return self._ask(Exchange("schedules", "", "", self._cluster.patience, method="GET", path=where))
 
+    def markers(self, level: int) -> Steps[Document]:
+        """Returns the SQL of local steps, by the kind of the database."""
+        if not self._markers:
+            exchange = Exchange("markers", "", "", self._cluster.patience, method="GET", path="/v1/markers")
+            self._markers = (yield from self._ask(exchange)) if level >= FIELDS_LEVEL else released.markers()
+        return self._markers
+
     def _change(self, method: str, path: str, body: str, call: Call = "change") -> Steps[Document]:
         return self._ask(Exchange(call, "", body, self._cluster.patience, method=method, path=path))
 
@@ -83,8 +89,8 @@ class Requests:
             # It says nothing about an earlier try.
             raise Unknown(f"the change may be made, and the call can be retried: {explain(answer)}", answer)
         if status != 200:
-            is_older = UNKNOWN_TO_OLDER.search(answer.get("detail") or "")
-            refused = Refused(f"{TOO_OLD.format('this request')}: " * bool(is_older) + explain(answer), answer)
+            is_older = answer.get("reason") in ("unknown-path", "feature-level") or answer.get("field") in NEWER_FIELDS
+            refused = Refused(f"{TOO_OLD.format('this request')}: " * is_older + explain(answer), answer)
             refused._is_in_doubt = exchange.in_doubt
             raise refused
         return answer

@@ -17,10 +17,13 @@ from urllib.parse import quote
 
 from ..errors import Error, Refused, Unavailable, Unknown
 from ..steps import Pause, Steps, Wait, running_loop
+from . import released
 from .connections import ANSWER_TIMEOUT, Answer, Connections, NoAnswer, Request
 from .replicas import Replicas
 
-Call = Literal["begin", "commit", "abort", "claim", "renew", "heartbeat", "describe", "change", "schedule", "schedules"]
+Call = Literal[
+    "begin", "commit", "abort", "claim", "renew", "heartbeat", "describe", "change", "schedule", "schedules", "markers"
+]
 """All but the first three are about sagas."""
 Reply = tuple[int, dict[str, Any]]
 
@@ -40,6 +43,7 @@ SIGNS: dict[Call, str] = {
     "heartbeat": "lost",
     "schedule": "schedules",
     "schedules": "schedules",
+    "markers": "postgres",
 }
 # With these statuses below 500, a gateway says that it has given up waiting or is busy.
 GATEWAY_FAILURES = (408, 429, 499)
@@ -171,21 +175,23 @@ class Sending:
             return answer.status, content
         if content.get("retry") == "same-request":
             self.replicas.failed(replica, is_silent=False, was_reached=True)
-            self.failed(explain(content))
+            self.failed(explain(content), content)
         elif answer.status in DECIDED or exchange.call not in CHANGING:
             return answer.status, content
         else:
             self.refusal = answer.status, content
         return None
 
-    def failed(self, reason: str) -> None:
+    def failed(self, reason: str, answer: dict[str, Any] | None = None) -> None:
         if self.refusal:
             return
         now = time.monotonic()
         # An answer that has arrived meanwhile is judged first.
         if now > self.until and not any(one.done() for one in self.open):
             self.exchange.in_doubt |= bool(self.open)
-            raise self.given_up(reason)
+            error = self.given_up(reason)
+            error.reason_code = (answer or {}).get("reason")
+            raise error
         # The first one tells that something is wrong. The others come several times a second.
         is_repeated = self.failures or self.exchange.call in ("renew", "heartbeat")
         log.log(logging.INFO if is_repeated else logging.WARNING, "asking another replica: %s", reason)
@@ -217,7 +223,7 @@ def read(answer: Answer, call: Call) -> dict[str, Any]:
     except ValueError:
         content = None
     if isinstance(content, dict) and (SIGNS[call] if answer.status < 300 else "retry") in content:
-        return content
+        return content if answer.status < 300 else released.problem(content)
     text = f"status {answer.status} without a document of Triumvir"
     if not 300 <= answer.status < 500 or answer.status in GATEWAY_FAILURES:
         raise NoAnswer(text)

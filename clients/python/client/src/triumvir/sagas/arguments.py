@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
-from ..cluster.data import KEEP, Duration, Key
-from ..cluster.requests import Document, Requests
+from ..cluster.data import KEEP, Document, Duration, Key
+from ..cluster.requests import Requests
 from ..steps import run, run_async
 from .attempt import Attempt
 from .base import BaseSaga, kind_of

@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ..cluster.data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, written
-from ..cluster.requests import Document
+from ..cluster import released
+from ..cluster.data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, VISIT_LEVEL, Document, written
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
 from ..ids import checked_id
 from ..transactions.branches import Branches
@@ -36,14 +36,14 @@ class Attempt:
         self.database = plan.databases.get(claim["step"])
         """That of a local step."""
         self.state = state
-        state.commit.may_be_bound, state.step.millis, state.step.is_call = (
-            True,
+        state.commit.may_be_bound = True
+        state.step = SagaStep(
             int(claim["timeout_millis"]),
-            self.is_call,
+            is_call=self.is_call,
+            acts_alone=self.is_call or self.database is not None,
+            failures=claim["failures"],
+            level=released.feature_level(claim),
         )
-        state.step.has_lease, state.step.failures = bool(claim.get("lease_millis")), claim["failures"]
-        state.step.has_visit = bool(claim.get("visit"))
-        state.step.acts_alone = self.is_call or self.database is not None
         self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
         self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
         self.marker = "null"
@@ -93,12 +93,15 @@ class Attempt:
         return self._function(*arguments)
 
     def returned(self, result: object) -> None:
+        text = ""
         try:
             text = written("the result", None if self.claim["undo"] else result)
             if self.database is not None and text != "null":
                 self._check_room(text)
             chosen = self.choice.fields()
-        except (TypeError, Malformed):
+        except (TypeError, Malformed) as error:
+            if self.is_call and not text:
+                self.state.step.took_effect = f"{type(error).__name__}: {error!s:.200}"
             self.state.step.has_wrong_result = True
             raise
         self.state.commit.report = f'{{"result":{text}{chosen}}}'
@@ -109,7 +112,7 @@ class Attempt:
         if not marker.startswith(CHOSEN):
             json.loads(marker)
             self.state.commit.report = f'{{"result":{marker}}}'
-        elif not self.state.step.has_visit:
+        elif self.state.step.level < VISIT_LEVEL:
             raise too_old("the choice in the marker of this step")
         elif isinstance(fields := json.loads(report := marker.removeprefix(CHOSEN)), dict) and fields:
             self.state.commit.report = report.strip()

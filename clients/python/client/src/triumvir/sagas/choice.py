@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
 
-from ..cluster.data import TIME_MAX, Duration, Key, delay, millis_of, saga_name, word, written
+from ..cluster.data import TIME_MAX, VISIT_LEVEL, Duration, Key, delay, millis_of, saga_name, word, written
 from ..errors import TOO_OLD, Malformed, Refused
 from ..transactions.state import State
 from .plan import Plan
@@ -77,11 +77,11 @@ class Choice:
     def _choosing(self, method: str) -> Iterator[None]:
         self._state.check_open()
         try:
-            if not self._state.step.has_visit:
+            if self._state.step.level < VISIT_LEVEL:
                 raise too_old(f"`{method}`")
             if self._is_undo:
                 raise TypeError(f"a compensation cannot call `{method}`: the saga goes back the way that it has come")
             yield
         except Exception as error:
-            self._mistake, self._state.step.has_wrong_result = error, self._state.step.has_visit
+            self._mistake, self._state.step.has_wrong_result = error, self._state.step.level >= VISIT_LEVEL
             raise

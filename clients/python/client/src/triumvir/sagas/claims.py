@@ -10,8 +10,7 @@ import socket
 import time
 
 from ..base import Client
-from ..cluster.data import CONTROL, Duration, seconds
-from ..cluster.requests import Document
+from ..cluster.data import CONTROL, Document, Duration, seconds
 from ..errors import Malformed, Refused
 from ..steps import Steps
 from . import deputy
@@ -52,7 +51,7 @@ class Claims:
             try:
                 answer = yield from requests.claim(kind, f'{{{self._fields},"claim":"{text}"}}', wait)
             except Refused as error:
-                if "unknown field" not in str(error) or not self._plan.suits_older_replicas():
+                if error.reason_code != "unknown-field" or not self._plan.suits_older_replicas():
                     raise
                 self._older_until = time.monotonic() + OLDER_FOR
             else:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal
 
-from ..cluster.requests import Document
+from ..cluster import released
+from ..cluster.data import Document
 
 
 @dataclass(frozen=True)
@@ -87,6 +88,8 @@ class SagaDescription:
     """Whether it is a child that has done all its steps, and that its parent can still undo."""
     queued: list[QueuedSignal] = field(default_factory=list)
     children: list[Child] = field(default_factory=list)
+    took_effect: bool = False
+    """Whether it is stuck at a step that has taken effect, although its result is not recorded."""
 
 
 def known(kind: type, answer: Document) -> Document:
@@ -96,7 +99,7 @@ def known(kind: type, answer: Document) -> Document:
 def described(answer: Document) -> SagaDescription:
     kinds: dict[str, type] = {"failed": FailedAttempt, "queued": QueuedSignal, "children": Child}
     lists = {name: [kind(**known(kind, one)) for one in answer.get(name) or ()] for name, kind in kinds.items()}
-    return SagaDescription(**known(SagaDescription, {**answer, **lists}))
+    return SagaDescription(**known(SagaDescription, {**released.description(answer), **lists}))
 
 
 def scheduled(answer: Document) -> list[Schedule]:

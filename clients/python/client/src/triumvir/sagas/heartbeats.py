@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 import math
+import threading
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ..cluster.data import KEEP, incurable, written
+from ..cluster.data import FIELDS_LEVEL, KEEP, VISIT_LEVEL, incurable, written
 from ..cluster.requests import Requests
 from ..errors import DENIED, Error, Interrupted, Refused, Unavailable
 from ..steps import Steps
@@ -33,26 +34,34 @@ class Heartbeats:
         # The latest progress, until the cluster has answered a heartbeat with it.
         self._unsent: str | None = None
         self._was_denied = False
+        self._number, self._mutex = 0, threading.Lock()
         attempt.state.step.before_abort = self._flush
 
     def beat(self, progress: object) -> Steps[None]:
-        if not self._attempt.state.step.has_visit:
+        if self._attempt.state.step.level < VISIT_LEVEL:
             raise too_old("`heartbeat`")
         if progress is not KEEP:
             with incurable():
                 self._unsent = self._attempt.state.step.progress = written("the progress", progress)
         self._check()
         if time.monotonic() - self._sent >= min(EVERY, SHARE * self._timeout):
-            yield from self._send(self._unsent)
+            yield from self._send()
             self._check()
         if self._attempt.is_stopping():
             self._attempt.state.step.is_handed_back = True
             self._check()
 
-    def _send(self, progress: str | None) -> Steps[None]:
+    def _take(self) -> tuple[str | None, int | None]:
+        """Numbers the next heartbeat, so that the cluster ignores its progress if it arrives after a later one."""
+        with self._mutex:
+            self._number += 1
+            return self._unsent, self._number if self._attempt.state.step.level >= FIELDS_LEVEL else None
+
+    def _send(self) -> Steps[None]:
+        progress, number = self._take()
         attempt, self._sent = self._attempt, time.monotonic()
         try:
-            answer = yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, progress)
+            answer = yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, progress, number)
         except Unavailable as error:
             log.warning("%s: a heartbeat has not reached the cluster: %s", attempt, error)
             return
@@ -80,7 +89,7 @@ class Heartbeats:
         attempt = self._attempt
         if self._unsent is not None and not attempt.is_lost:
             with suppress(Error):
-                yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, self._unsent, FLUSH_TIMEOUT)
+                yield from self._requests.heartbeat(attempt.kind, attempt.transaction.id, *self._take(), FLUSH_TIMEOUT)
 
     def _check(self) -> None:
         attempt = self._attempt

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
 from ..base import Client
+from ..cluster.data import LEASE_LEVEL
 from ..errors import Error
 from ..steps import Steps, run
 from . import deputy
@@ -108,18 +109,24 @@ class Keeper:
     def before_call(self, slot: Slot, attempt: Attempt) -> Steps[None]:
         """While another function has blocked the worker, the attempt may have come and lost its lease."""
         self._tell_deputy()
-        if attempt.state.step.has_lease and time.monotonic() - slot.asked > self._lease * STALE_AFTER:
+        if attempt.state.step.level >= LEASE_LEVEL and time.monotonic() - slot.asked > self._lease * STALE_AFTER:
             with suppress(Error):
                 if (yield from self._client._sagas.renew(self._kind, [attempt.transaction.id]))["lost"]:
                     attempt.is_lost, attempt.overdue = True, TAKEN_BACK
 
     def _calls(self) -> dict[str, float]:
         running = (slot.attempt for slot in [*self.slots])
-        return {one.transaction.id: one.deadline for one in running if one and one.is_call and one.state.step.has_lease}
+        return {
+            one.transaction.id: one.deadline
+            for one in running
+            if one and one.is_call and one.state.step.level >= LEASE_LEVEL
+        }
 
     def _renew(self) -> None:
         now, running = time.monotonic(), (slot.attempt for slot in [*self.slots])
-        leased = [one for one in running if one and one.state.step.has_lease and not (one.is_lost or one.overdue)]
+        leased = [
+            one for one in running if one and one.state.step.level >= LEASE_LEVEL and not (one.is_lost or one.overdue)
+        ]
         if all(now - one.renewed < self._lease * RENEW_AFTER for one in leased):
             return
         leased = sorted(leased, key=lambda one: one.renewed)[:RENEWED_MAX]
@@ -131,7 +138,10 @@ class Keeper:
                 log.warning("the worker for %s could not renew its leases: %s", self._kind, error)
             return
         for one in leased:
-            one.renewed, one.is_lost = now, one.transaction.id in lost
+            one.renewed = now
+            # A heartbeat may have learnt of the loss since this answer was made.
+            if one.transaction.id in lost:
+                one.is_lost = True
 
     def _watch(self, slot: Slot, add_slot: Callable[[], object]) -> None:
         attempt, now = slot.attempt, time.monotonic()

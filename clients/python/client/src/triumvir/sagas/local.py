@@ -31,12 +31,12 @@ IN_DOUBT_MAX = 1000
 def database(client: Client, name: str, is_async: bool) -> Database:
     """One that is registered with the client, or an alias of Django."""
     if name in client._databases:
-        return Database(name, client._databases[name], sources.connect, client._cluster, is_async)
+        return Database(name, client._databases[name], sources.connect, client._sagas, is_async)
     if "triumvir.django" in sys.modules:
         from ..django import local
 
         if local.is_alias(client, name):
-            return Database(local.name_of(name), name, local.connect, client._cluster, is_async)
+            return Database(local.name_of(name), name, local.connect, client._sagas, is_async)
     raise ValueError(f"{name} has a local step, but is not registered: give the client `databases={{{name!r}: …}}`")
 
 

@@ -1,10 +1,12 @@
 """The table `triumvir_step` at the database of local steps, as in docs/internals/local-steps.md.
 
-A driver's statements have no parameters. So all text that is not a checked word is written in hexadecimal.
+The cluster hands out the SQL. A driver's statements have no parameters, so all text that is not a checked word is
+written in hexadecimal.
 """
 
 from __future__ import annotations
 
+import re
 import uuid
 from collections import OrderedDict
 from collections.abc import Callable
@@ -13,14 +15,14 @@ from typing import Any, NamedTuple, TypeVar
 
 from .. import sql
 from ..causes import causes, is_unique_violation, mysql_number, sqlstate
-from ..cluster.data import word
-from ..cluster.exchange import Cluster
+from ..cluster.data import Document
+from ..cluster.requests import Requests
 from ..errors import Conflict, NotPrepared, Unknown
 from ..registered.driver import Driver
 from ..registered.held import Held
 from ..registered.local import LocalHeld
 from ..sql.identity import is_denied
-from ..sql.standby import WAITS, Standby
+from ..sql.standby import Standby
 from ..steps import Steps
 from ..transactions.branches import Branches
 from ..transactions.state import SagaStep, State
@@ -29,44 +31,8 @@ from .attempt import Attempt
 
 T = TypeVar("T")
 
-DAY_MILLIS = 86_400_000
-BATCH = 1000
-
-CREATE = {
-    # The loser of a race must fail. CREATE INDEX IF NOT EXISTS would wait for a paused step, and block all others.
-    "postgres": [
-        'CREATE TABLE triumvir_step (id text COLLATE "C" PRIMARY KEY, kind text COLLATE "C" NOT NULL, '
-        "at_millis bigint NOT NULL, saga text NOT NULL, step text NOT NULL, refused boolean NOT NULL, "
-        "value text NOT NULL)",
-        "CREATE INDEX triumvir_step_age ON triumvir_step (kind, at_millis)",
-    ],
-    "mariadb": [
-        "CREATE TABLE IF NOT EXISTS triumvir_step (id char(36) CHARSET ascii PRIMARY KEY, kind varchar(64) NOT NULL, "
-        "at_millis bigint NOT NULL, saga text NOT NULL, step varchar(64) NOT NULL, refused boolean NOT NULL, "
-        "value mediumtext NOT NULL, INDEX (kind, at_millis)) ENGINE InnoDB CHARSET utf8mb4 COLLATE utf8mb4_bin"
-    ],
-}
-# The table's full name. A step may change the search path, or the current database.
-FIND = {
-    "postgres": "SELECT relnamespace::regnamespace || '.triumvir_step' FROM pg_catalog.pg_class "
-    "WHERE oid = to_regclass('triumvir_step')",
-    "mariadb": "SELECT CONCAT('`', REPLACE(table_schema, '`', '``'), '`.triumvir_step') FROM information_schema.tables "
-    "WHERE table_schema = DATABASE() AND table_name = 'triumvir_step'",
-}
-TEXT = {"postgres": "convert_from(decode('{}', 'hex'), 'UTF8')", "mariadb": "_utf8mb4 X'{}'"}
-CONTENT = {
-    "postgres": "concat_ws(',', at_millis, refused::int, encode(convert_to(value, 'UTF8'), 'hex'))",
-    "mariadb": "CONCAT_WS(',', at_millis, refused, HEX(value))",
-}
-IS_FRESH = {
-    "postgres": "extract(epoch FROM clock_timestamp()) * 1000 < {} AND " + WAITS,
-    "mariadb": "UNIX_TIMESTAMP() * 1000 < {}",
-}
-DELETE = {
-    "postgres": "DELETE FROM {table} WHERE id IN (SELECT id FROM {table} WHERE {expired} ORDER BY at_millis LIMIT {n})",
-    "mariadb": "DELETE FROM {table} WHERE {expired} ORDER BY at_millis LIMIT {n}",
-}
-INSERT = "INSERT INTO {} (id, kind, at_millis, saga, step, refused, value) VALUES ({})"
+PLACEHOLDER = re.compile(r"\{(\w+)\}")
+PLAIN = re.compile(r"[A-Za-z0-9_.-]*")
 READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 REPEATABLE_READ = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
 # With a binary log of statements, InnoDB refuses writes at READ COMMITTED with this error.
@@ -90,11 +56,13 @@ class Database:
     name: str
     source: Any
     connect: Callable[[Held], Steps[Driver]]
-    cluster: Cluster
+    requests: Requests
     is_async: bool
     kind: str = ""
+    sql: Document = field(default_factory=dict)
+    """The statements, by the kind of the database."""
     table: str | None = None
-    """Its full name, once it was seen."""
+    """Its full name, once it was seen. A step may change the search path, or the current database."""
     standby: Standby = field(default_factory=Standby)
     in_doubt: OrderedDict[tuple[str, int], list[Callable[[], object]]] = field(default_factory=OrderedDict)
     """The hooks of the attempts whose COMMIT may have succeeded, by the key and the time in their marker."""
@@ -106,31 +74,32 @@ class Database:
 
     def set_up(self, attempt: Attempt) -> Steps[str]:
         """Finds or creates the table."""
-        if table := self.table or (yield from self._ask(attempt, lambda: FIND[self.kind])):
-            self.table = table
+        self.sql = yield from self.requests.markers(attempt.state.step.level)
+        if table := self.table or (yield from self._find(attempt)):
             return table
         failure: Exception | None = None
         try:
-            yield from self._change(attempt, CREATE[self.kind])
+            yield from self._change(attempt, self.sql[self.kind]["create"])
         except Exception as error:
             # Another worker may have been faster.
             failure = error
-        if table := (yield from self._ask(attempt, lambda: FIND[self.kind])):
-            self.table = table
+        if table := (yield from self._find(attempt)):
             return table
         advice = ". Create it in a migration, as docs/use/local-steps.md shows" * bool(failure and is_denied(failure))
         raise NotPrepared(f"{self.name}: the table triumvir_step could not be created: {failure}{advice}")
 
+    def _find(self, attempt: Attempt) -> Steps[str | None]:
+        if found := (yield from self._ask(attempt, "find", "")):
+            self.table = bytes.fromhex(found).decode()
+        return self.table
+
     def commit(self, held: Held, attempt: Attempt, marker: Marker) -> Steps[None]:
         """Commits the work with its marker."""
         assert isinstance(held, LocalHeld)
-        claim, at = attempt.claim, int(attempt.claim["local"]["at_millis"])
-        saga, value = (TEXT[self.kind].format(text.encode().hex()) for text in (claim["saga"], marker.value))
-        # Without an id, the statement fails. So the COMMIT can follow in the same round trip.
-        key = f"CASE WHEN {IS_FRESH[self.kind].format(at + DAY_MILLIS)} THEN '{key_of(attempt)}' END"
-        step = word("a step's name", claim["step"])
-        table = self.table or "triumvir_step"
-        values = f"{key}, '{kind_of(attempt)}', {at}, {saga}, '{step}', {marker.is_refused}, {value}"
+        table, at = self.table or "triumvir_step", int(attempt.claim["local"]["at_millis"])
+        # For an attempt that is too old, the statement fails. So the COMMIT can follow in the same round trip.
+        value, refused = marker.value.encode().hex(), int(marker.is_refused)
+        insert = filled(self.sql[self.kind]["insert"], table, attempt, value=value, refused=refused)
 
         def confirm() -> Steps[None]:
             # Behind a pooler, the same connection may lead to another server now.
@@ -138,7 +107,7 @@ class Database:
                 raise Conflict(f"{self.name}: the database has lost the commit of this step")
 
         try:
-            yield from held.commit(INSERT.format(table, values), self.standby, confirm)
+            yield from held.commit(insert, self.standby, confirm)
         except Exception as error:
             *_, cause = causes(error)
             # In PostgreSQL, the COMMIT checks the application's deferred constraints.
@@ -175,7 +144,7 @@ class Database:
             raise
 
     def _read(self, held: LocalHeld, table: str, attempt: Attempt) -> Steps[Marker | None]:
-        query = f"SELECT {CONTENT[self.kind]} FROM {table} WHERE id = '{key_of(attempt)}'"
+        query = filled(self.sql[self.kind]["read"], table, attempt)
         if self.kind == "postgres":
             # The other levels behave alike here. A listener of the application may have taken the snapshot already.
             if (yield from held.ask("SHOW transaction_isolation")) == "serializable":
@@ -195,10 +164,9 @@ class Database:
 
     def _confirm(self, held: LocalHeld, table: str, attempt: Attempt) -> Steps[None]:
         key = uuid.uuid4()
-        row = f"'{key}', '{kind_of(attempt)}', 0, '-', '-', false, '-'"
-        write = [INSERT.format(table, row), f"DELETE FROM {table} WHERE id = '{key}'"]
+        write = [filled(one, table, attempt, random_id=key) for one in self.sql[self.kind]["confirm"]]
         if self.kind == "postgres":
-            write = [f"SELECT {WAITS}", *write, *held.postgres_commit()]
+            write = [*write, *held.postgres_commit()]
         else:
             write = ["START TRANSACTION", *write, "COMMIT AND NO CHAIN"]
         with held.changing_session():
@@ -209,10 +177,9 @@ class Database:
     def delete_expired(self, attempt: Attempt) -> Steps[bool]:
         """Deletes a batch of the markers of this kind. Returns whether there were any."""
         table = yield from self.set_up(attempt)
-        expired = f"kind = '{kind_of(attempt)}' AND at_millis < {int(attempt.claim['local']['expired_before_millis'])}"
-        if not (yield from self._ask(attempt, lambda: f"SELECT 1 FROM {table} WHERE {expired} LIMIT 1")):
+        if not (yield from self._ask(attempt, "has_expired", table)):
             return False
-        delete = [DELETE[self.kind].format(table=table, expired=expired, n=BATCH)]
+        delete = [filled(self.sql[self.kind]["delete_expired"], table, attempt)]
         try:
             # At this level, InnoDB locks no gaps, into which the steps insert.
             yield from self._change(attempt, delete, READ_COMMITTED)
@@ -222,13 +189,13 @@ class Database:
             yield from self._change(attempt, delete)
         return True
 
-    def _ask(self, attempt: Attempt, query: Callable[[], str]) -> Steps[str | None]:
+    def _ask(self, attempt: Attempt, name: str, table: str) -> Steps[str | None]:
         """The query is made when the kind of the database is known."""
 
         def ask(held: LocalHeld) -> Steps[str | None]:
             yield from held.take()
             self.kind = held.kind or ""
-            found = yield from held.ask(query())
+            found = yield from held.ask(filled(self.sql[self.kind][name], table, attempt))
             if self.kind == "mariadb":
                 yield from held.ask("ROLLBACK")
             return found
@@ -248,7 +215,7 @@ class Database:
 
     def _alone(self, attempt: Attempt, work: Callable[[LocalHeld], Steps[T]]) -> Steps[T]:
         """On a connection that is not the step's."""
-        txn, state = attempt.transaction.id, State(self.cluster, step=SagaStep(attempt.state.step.millis))
+        txn, state = attempt.transaction.id, State(attempt.state.cluster, step=SagaStep(attempt.state.step.millis))
         held = self.hold(Terms(Branches(txn, txn, {}, {}, state), self.name, None, savepoint=False))
         assert isinstance(held, LocalHeld)
         try:
@@ -260,9 +227,15 @@ class Database:
             yield from held.let_go()
 
 
-def key_of(attempt: Attempt) -> uuid.UUID:
-    return uuid.UUID(attempt.claim["key"])
+def filled(statement: str, table: str, attempt: Attempt, **values: object) -> str:
+    """Replaces all placeholders in one pass, because the table's name may look like one."""
+    claim, local = attempt.claim, attempt.claim["local"]
+    values.update(id=claim["key"], kind=attempt.kind, saga=claim["saga"].encode().hex(), step=claim["step"])
+    values.update(at_millis=local["at_millis"], before_millis=local["expired_before_millis"])
 
+    def quoted(name: str) -> str:
+        if not PLAIN.fullmatch(text := str(values[name])):
+            raise ValueError(f"the {name} of a marker cannot be written in SQL: {text!r:.80}")
+        return f"'{text}'"
 
-def kind_of(attempt: Attempt) -> str:
-    return word("a saga's kind", attempt.claim["saga"].partition("/")[0])
+    return PLACEHOLDER.sub(lambda found: table if found[1] == "table" else quoted(found[1]), statement)

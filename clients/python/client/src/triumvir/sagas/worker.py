@@ -13,9 +13,8 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 
 from ..base import Client
-from ..cluster.data import Duration
+from ..cluster.data import LEASE_LEVEL, Document, Duration
 from ..cluster.exchange import PAUSE, PAUSE_MAX
-from ..cluster.requests import Document
 from ..errors import Unavailable
 from ..steps import SHIELD_SECONDS, Pause, Steps, Wait
 from . import local
@@ -76,7 +75,7 @@ class Worker:
 
     def ask_for_next(self, slot: Slot, attempt: Attempt) -> None:
         """Before the commit request."""
-        if attempt.state.step.has_lease and not (self.is_stopping or slot.is_abandoned):
+        if attempt.state.step.level >= LEASE_LEVEL and not (self.is_stopping or slot.is_abandoned):
             attempt.state.commit.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
             slot.asked = time.monotonic()
 

@@ -7,7 +7,8 @@ import traceback
 from typing import Any
 
 from ..causes import causes, is_unique_violation
-from ..cluster.data import CONTROL
+from ..cluster import released
+from ..cluster.data import CONTROL, LEASE_LEVEL, VISIT_LEVEL
 from ..errors import TOO_OLD, AlreadyDone, Conflict, Malformed, Refused
 from .later import Later
 from .state import State
@@ -17,8 +18,6 @@ REASON_MAX = 1000
 TRACE_END = 2048
 # A unique violation may be a race with another transaction. It is taken for a mistake after so many failures.
 RACES_MAX = 2
-# The cluster recognizes these words at the end of a reason.
-TOOK_EFFECT = ". The step itself has taken effect"
 
 
 def release(state: State, error: BaseException) -> dict[str, Any]:
@@ -34,13 +33,10 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
         return {"later": fields}
     elif later(error):
         how, why = "error", TOO_OLD.format("`Later`")
-    elif state.commit.malformed is not None and state.step.has_lease and state.step.acts_alone:
-        how, why = (
-            "fatal",
-            f"the cluster refuses the commit request as malformed: {state.commit.malformed:.200}{TOOK_EFFECT}",
-        )
+    elif state.step.took_effect and state.step.level >= LEASE_LEVEL:
+        return released.took_effect(state.step.level, reason(state.step.took_effect))
     else:
-        how = "fatal" if state.step.has_lease and is_fatal(state, error) else "error"
+        how = "fatal" if state.step.level >= LEASE_LEVEL and is_fatal(state, error) else "error"
         why = "".join(traceback.format_exception_only(type(error), error))
     return {how: reason(why)}
 
@@ -54,7 +50,7 @@ def asked_later(state: State, error: BaseException) -> dict[str, Any] | None:
     """The field `later`, if the attempt ends without a failure."""
     if state.step.cancelled is not None:
         return {"after_millis": 0}
-    return asked._fields if state.step.has_visit and (asked := later(error)) else None
+    return asked._fields if state.step.level >= VISIT_LEVEL and (asked := later(error)) else None
 
 
 def later(error: BaseException) -> Later | None:

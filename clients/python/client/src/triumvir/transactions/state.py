@@ -110,8 +110,6 @@ class Commit:
     """The JSON of a claim for the saga's next step, which goes with the commit request."""
     next: dict[str, Any] | None = None
     """The attempt that the answer has had."""
-    malformed: str | None = None
-    """Why the cluster has refused the commit request as malformed."""
 
 
 @dataclass
@@ -125,10 +123,8 @@ class SagaStep:
     """Whether it is a call or a local step, which has taken effect before its commit request."""
     failures: int = 0
     """How many attempts at the step have failed before."""
-    has_lease: bool = False
-    """Whether the cluster has granted the attempt a lease, and so knows `next`, `fatal` and `traceback`."""
-    has_visit: bool = False
-    """Whether the attempt has a visit, so that the cluster knows choices, `later` and heartbeats."""
+    level: int = 0
+    """The feature level of the cluster that has handed out the attempt."""
     cancelled: str | None = None
     """Why its saga is to be undone, if a heartbeat has learnt that."""
     before_abort: Callable[[], Steps[None]] | None = None
@@ -139,6 +135,8 @@ class SagaStep:
     """The JSON of the latest progress that the call has given to a heartbeat."""
     has_wrong_result: bool = False
     """Whether the function has returned or chosen what can never commit."""
+    took_effect: str | None = None
+    """Why the result cannot be recorded, if the step has taken effect nevertheless."""
 
 
 @dataclass

@@ -167,7 +167,9 @@ class Fake:
             patches.enter_context(mock.patch.multiple(Cluster, **calls))
             patches.enter_context(mock.patch.object(Cluster, "identify", identify))
             patches.enter_context(mock.patch.object(Client, "_hold", lambda client, terms: self._hold(client, terms)))
-            calls = {name: getattr(self._sagas, name) for name in vars(Requests) if not name.startswith("_")}
+            calls = {
+                name: getattr(self._sagas, name) for name in vars(Requests) if name[0] != "_" and name in vars(Sagas)
+            }
             patches.enter_context(mock.patch.multiple(Requests, **calls))
             patches.enter_context(mock.patch.object(BaseOutbox, "_insert", self._relay.beside(BaseOutbox._insert)))
             patches.enter_context(mock.patch("triumvir.sagas.heartbeats.EVERY", 0))

@@ -7,8 +7,7 @@ import math
 from collections.abc import Mapping
 from typing import Any
 
-from ...cluster.data import DATA_MAX, ENCODER, Signal
-from ...cluster.requests import Document
+from ...cluster.data import DATA_MAX, ENCODER, Document, Signal
 from ...sagas.choice import CHILDREN_MAX
 from ...sagas.plan import STEPS_MAX
 from .family import DEPTH_MAX, Child, Family, Waited

@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
-from ...cluster.data import DATA_MAX, ENCODER
-from ...cluster.requests import Document
+from ...cluster.data import DATA_MAX, ENCODER, Document
 from .path import Visit
 
 if TYPE_CHECKING:

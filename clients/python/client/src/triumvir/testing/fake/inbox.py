@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from ...cluster.data import Signal
-from ...cluster.requests import Document
+from ...cluster.data import Document, Signal
 
 QUEUED_MAX, QUEUED_BYTES_MAX = 256, 64 << 10
 

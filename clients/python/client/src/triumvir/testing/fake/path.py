@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ...cluster.requests import Document
+from ...cluster.data import Document
 
 # Before a pivot: the visits, and the bytes of the results of those that are repeats.
 VISITS_MAX, REPEATED_BYTES_MAX = 1000, 1 << 20

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...cluster.requests import Document
+from ...cluster.data import Document
 from ...sagas.plan import is_plain_wait
 
 

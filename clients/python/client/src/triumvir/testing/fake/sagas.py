@@ -12,8 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from ...cluster.data import ENCODER, Signal
-from ...cluster.requests import Document
+from ...cluster.data import ENCODER, Document, Signal
 from ...errors import Conflict, Refused
 from ...ids import new_id
 from ...sagas.base import END_WAIT
@@ -138,7 +137,7 @@ class Sagas:
         with self._now():
             return {"lost": [txn for txn in attempts if not self._attempted(txn)]}
 
-    def heartbeat(self, kind: str, attempt: str, progress: str | None, timeout: float | None = None) -> Steps[Document]:
+    def heartbeat(self, kind: str, attempt: str, progress: str | None, *_: object) -> Steps[Document]:
         yield from ()
         with self._now() as now:
             return course.beat(progress, now) if (course := self._attempted(attempt)) else {"lost": True}

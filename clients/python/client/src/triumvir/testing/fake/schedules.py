@@ -6,8 +6,7 @@ import json
 from datetime import timezone, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from ...cluster.data import ENCODER, EPOCH, MILLISECOND
-from ...cluster.requests import Document
+from ...cluster.data import ENCODER, EPOCH, MILLISECOND, Document
 from .refusals import MALFORMED, refuse
 
 

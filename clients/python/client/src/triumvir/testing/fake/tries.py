@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 import uuid
 
-from ...cluster.data import ENCODER
-from ...cluster.requests import Document
+from ...cluster.data import ENCODER, Document
 
 TIMEOUT = 10_000
 BACKOFF, BACKOFF_MAX = 100, 300_000
