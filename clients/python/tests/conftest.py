@@ -75,6 +75,7 @@ def patient_pools(monkeypatch):
     """A slow machine takes long to open a connection, and tests count the attempts."""
     monkeypatch.setattr(sources, "POOL_TIMEOUT", 600)
     monkeypatch.setattr(sources, "BRIEF_TIMEOUT", 600)
+    monkeypatch.setattr("triumvir.sql.opening.FURTHER_TIMEOUT", 600)
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
 from . import passed
@@ -146,16 +146,16 @@ class AsyncTriumvir(Client):
         if await run_async(self._outer(can_wait=True)):
             async with self.begin() as transaction:
                 return await awaited(work(transaction, *args, **kwargs))
-        attempts = self._attempts(work, *args, *kwargs.values())
-        while True:
-            try:
-                async with self._attempt(attempts.first) as transaction:
-                    attempts.begin(transaction)
-                    result = await awaited(work(transaction, *args, **kwargs))
-            except Exception as error:
-                await run_async(attempts.wait_after(error))
-            else:
-                return result
+        with closing(self._attempts(work, *args, *kwargs.values())) as attempts:
+            while True:
+                try:
+                    async with self._attempt(attempts.first) as transaction:
+                        attempts.begin(transaction)
+                        result = await awaited(work(transaction, *args, **kwargs))
+                except Exception as error:
+                    await run_async(attempts.wait_after(error))
+                else:
+                    return result
 
     @asynccontextmanager
     async def begin(

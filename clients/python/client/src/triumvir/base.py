@@ -80,7 +80,7 @@ class Client:
         self._cluster.connections.close()
 
     def _attempts(self, work: object, *arguments: object) -> Attempts:
-        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments))
+        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments), {*self._databases})
 
     def _outer(self, *, can_wait: bool) -> Steps[Branches | None]:
         """The transaction to join. A task that starts while that commits learns its outcome first."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
 from . import passed
@@ -149,16 +149,16 @@ class Triumvir(Client):
         if run(self._outer(can_wait=False)):
             with self.begin() as transaction:
                 return finished(work(transaction, *args, **kwargs))
-        attempts = self._attempts(work, *args, *kwargs.values())
-        while True:
-            try:
-                with self._attempt(attempts.first) as transaction:
-                    attempts.begin(transaction)
-                    result = finished(work(transaction, *args, **kwargs))
-            except Exception as error:
-                run(attempts.wait_after(error))
-            else:
-                return result
+        with closing(self._attempts(work, *args, *kwargs.values())) as attempts:
+            while True:
+                try:
+                    with self._attempt(attempts.first) as transaction:
+                        attempts.begin(transaction)
+                        result = finished(work(transaction, *args, **kwargs))
+                except Exception as error:
+                    run(attempts.wait_after(error))
+                else:
+                    return result
 
     @contextmanager
     def begin(self, first_attempt: str | None = None, *, databases: Sequence[str] = ()) -> Iterator[Transaction]:

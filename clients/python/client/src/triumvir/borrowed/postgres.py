@@ -14,6 +14,7 @@ from typing import Any
 
 from .. import sql
 from ..causes import sqlstate
+from ..sql import opening
 from ..sql.drivers import first_value, has_failed, is_idle
 from ..sql.mistakes import CLOSED, COMMITTED, ROLLED_BACK
 from ..steps import Steps, run, run_async
@@ -52,15 +53,18 @@ class Postgres(Branch):
         self.own(self.connection)
         was_idle = is_idle(self.connection)
         self.is_open, self.was_idle = True, bool(was_idle)
-        statements = yield from self.start(was_idle is not False)
-        # The fence must be committed. In an open transaction, that would commit the application's work, too.
-        if was_idle and not self.terms.is_in_test:
-            statements += self.fence()
-        yield from self.execute(statements + self.sql.first)
+        with opening.bounded(self.terms, self.connection):
+            statements = yield from self.start(was_idle is not False)
+            # The fence must be committed. In an open transaction, that would commit the application's work, too.
+            if was_idle and not self.terms.is_in_test:
+                statements += self.fence()
+            yield from self.execute(statements + self.sql.first)
         self.has_started = True
         if was_idle is False and (yield from self.execute([sql.HAS_CHANGES])):
             self.terms.found_changes()
         self.is_fenced = bool(self.unfence) and self.session()[1] == "on"
+        if self.is_fenced:
+            self.terms.state.cluster.has_pooler.setdefault(self.terms.participant, False)
         # Our backends for Django open the connection with our cursors, and see its end.
         if not (self.terms.is_managed and is_checking(getattr(self.connection, "cursor_factory", None))):
             self.intercept()

@@ -7,6 +7,7 @@ import logging
 import math
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -15,7 +16,7 @@ from ..errors import Conflict, Error, Refused, Unavailable, Unknown
 from ..ids import Clock, checked_id
 from ..steps import Steps, Wait
 from ..values import document
-from .connections import Connections
+from .connections import ANSWER_TIMEOUT, Connections
 from .data import ENCODER
 from .replicas import Replicas
 from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
@@ -38,6 +39,8 @@ BEGIN_PATIENCE = 10.0
 ABORT_PATIENCE = 3.0
 # A replica knows no identity until the adapter has connected to it. Such an answer is used for so many seconds.
 WITHOUT_IDENTITY = 1.0
+# A replica holds back its answer about a turn for at most so many seconds.
+TURN_WAIT_MAX = 20.0
 
 
 @dataclass(frozen=True)
@@ -56,6 +59,8 @@ class Cluster:
 
     def __init__(self, replicas: Sequence[str] | None, patience: float, connections: Connections) -> None:
         self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
+        self.has_pooler: dict[str, bool] = {}
+        """By participant, whether this client reaches it through a pooler, once a connection has shown that."""
         self._clock: Clock | None = None
         self._id, self._has_warned = "", False
         # The databases that were there at the last question, each with the time until which that answer is used.
@@ -162,6 +167,16 @@ class Cluster:
                 raise Unknown(explain(answer), answer, id=txn)
             raise Refused(explain(answer), answer)
         return OUTCOMES[status]
+
+    def turn(self, id: str, participants: Sequence[str] = (), wait: float = 0.0) -> Steps[None]:
+        """Waits for a turn, or ends it if there are no participants. A turn is only advice, so no answer matters."""
+        wait = min(max(0, wait), TURN_WAIT_MAX)
+        exchange = Exchange("turn", "", "", 0, method="DELETE", path=f"/v1/turns/{id}", may_overlap=False)
+        if participants:
+            exchange.method, exchange.timeout = "PUT", wait + ANSWER_TIMEOUT
+            exchange.body = json.dumps({"participants": participants, "wait_millis": round(wait * 1000)})
+        with suppress(Error):
+            yield from self.send(exchange)
 
     def _settle(self, work: Branches) -> Steps[Outcome]:
         """Finds out how a transaction ends whose commit request may still be on its way."""

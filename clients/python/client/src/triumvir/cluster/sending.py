@@ -22,9 +22,20 @@ from .connections import ANSWER_TIMEOUT, Answer, Connections, NoAnswer, Request
 from .replicas import Replicas
 
 Call = Literal[
-    "begin", "commit", "abort", "claim", "renew", "heartbeat", "describe", "change", "schedule", "schedules", "markers"
+    "begin",
+    "commit",
+    "abort",
+    "claim",
+    "renew",
+    "heartbeat",
+    "describe",
+    "change",
+    "schedule",
+    "schedules",
+    "markers",
+    "turn",
 ]
-"""All but the first three are about sagas."""
+"""All but the first three and the last are about sagas."""
 Reply = tuple[int, dict[str, Any]]
 
 # The calls that change something, so that an unanswered one leaves doubt.
@@ -44,6 +55,7 @@ SIGNS: dict[Call, str] = {
     "schedule": "schedules",
     "schedules": "schedules",
     "markers": "postgres",
+    "turn": "leader",
 }
 # With these statuses below 500, a gateway says that it has given up waiting or is busy.
 GATEWAY_FAILURES = (408, 429, 499)

@@ -13,8 +13,10 @@ from django.db.transaction import TransactionManagementError
 from ..borrowed import blocks, mysql
 from ..borrowed.branch import Loan
 from ..borrowed.snapshot import Snapshot, hidden
+from ..errors import Conflict
 from ..sql import xa
 from ..sql.mistakes import CLOSED
+from ..sql.opening import bounded
 from ..sql.scanner import classify
 from ..steps import run
 from . import demoted, hooks
@@ -36,7 +38,11 @@ def borrowing(connection: Any, opening: Any, terms: Loan, wrap: Callable[..., An
     """The branch. The errors of its own statements get Django's classes, as those of a commit do."""
     terms.is_managed = terms.is_closed_after = True
     block = blocks.block(terms, opening)
-    with connection.wrap_database_errors:
+    with connection.wrap_database_errors, ExitStack() as changes:
+        for name in ("init_connection_state", "is_usable") if connection.vendor == "postgresql" else ():
+            redirect(
+                changes, connection, **{name: functools.partial(in_time, present(connection, name), connection, terms)}
+            )
         block.__enter__()
     try:
         with ExitStack() as changes:
@@ -80,6 +86,16 @@ def opened(connection: Any, atomic: Any, terms: Loan, refusal: str | None) -> It
         if getattr(connection, "mysql_is_mariadb", False) and not terms.is_in_test:
             # A connection that is closed inside the block would look like a rollback.
             redirect(changes, connection, commit=lambda: end_session(connection), set_autocommit=lambda _: None)
+
+
+def in_time(method: Callable[[], Any], connection: Any, terms: Loan) -> Any:
+    """Django's own first statements also wait for a pooler: those that set the time zone, and its health check."""
+    try:
+        with bounded(terms, connection.connection):
+            return method()
+    except Conflict:
+        connection.close()
+        raise
 
 
 def shown(snapshot: Snapshot, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Any) -> Any:

@@ -79,6 +79,8 @@ class BackendMixin:
     commit = overridable("commit")
     rollback = overridable("rollback")
     connect = overridable("connect")
+    init_connection_state = overridable("init_connection_state")
+    is_usable = overridable("is_usable")
     close = overridable("close")
 
     def _triumvir_method(self: Any, name: str) -> Any:

@@ -17,7 +17,7 @@ from .. import sql
 from ..borrowed.branch import Branch, Loan, level_of, override, verify_in_branch
 from ..borrowed.snapshot import Snapshot
 from ..causes import is_read_only
-from ..sql import abandoned, xa
+from ..sql import abandoned, opening, xa
 from ..sql.drivers import KINDS, first_value, is_idle
 from ..sql.events import hold_back
 from ..sql.mistakes import COMMITTED, FAILED, SESSION_ROLLED_BACK
@@ -170,7 +170,8 @@ class Alchemy(Branch):
             if self.snapshot:
                 # A listener for `begin` may have sent a statement just now.
                 self.snapshot.may_have_missed = not is_idle(driver) or lends_cursors(connection)
-            self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
+            with opening.bounded(self.terms, driver):
+                self.execute(["BEGIN", *self.sql.first] if self.has_begun else self.sql.first)
             self.has_started = True
             run(verify_in_branch(self, driver, self.ask_directly))
             self.number = run(abandoned.admit(self.terms.participant, driver, self.ask_directly))

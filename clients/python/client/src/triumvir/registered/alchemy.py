@@ -240,6 +240,9 @@ def checked_out(engine: Engine, timeout: float) -> Steps[Any]:
     except BaseException:
         taking.add_done_callback(lambda _: None if taking.exception() else taking.result().close())
         raise
+    if isinstance(taking.exception(), exc.TimeoutError):
+        # The pool has a shorter timeout.
+        taking.result()
     # The second try raises the error in the library's classes.
     return None if taking.exception() else taking.result()
 

@@ -12,8 +12,8 @@ from .. import sql
 from ..causes import causes, is_read_only
 from ..cluster.exchange import ABORT_PATIENCE
 from ..errors import Error, NotPrepared
-from ..sql import abandoned, identity, xa
-from ..sql.drivers import is_idle
+from ..sql import abandoned, identity, opening, xa
+from ..sql.drivers import is_idle, session_of
 from ..sql.inbox import take_message
 from ..sql.mistakes import ALREADY_OPEN, mistake_behind
 from ..steps import SHIELD_SECONDS, Pause, Steps, Together, result_of
@@ -95,23 +95,38 @@ class Held:
         self.kind = (yield from cluster.check(terms.participant)).kind
         statements = (sql.postgres if self.kind == "postgres" else sql.mysql)(terms)
         self.driver = driver = yield from self.connect(self)
-        if self.kind == "postgres" and is_idle(driver.connection) is False:
-            self.watch.refuse(ALREADY_OPEN)
-        if (yield from identity.verify(terms, driver.connection, self.ask)):
-            # The server's `completion_type` could make a plain ROLLBACK begin another transaction.
-            yield from result_of(driver.rollback()) if self.kind == "postgres" else self.ask("ROLLBACK AND NO CHAIN")
-        self.number = yield from abandoned.admit(terms.participant, driver.connection, self.ask)
-        self.sql = statements
         if self.kind == "postgres":
-            yield from result_of(driver.begin())
+            self.sql = statements
+            with opening.bounded(terms, driver.connection):
+                yield from self.begin_in_postgres(driver)
             is_eager = bool(terms.lock or terms.once or terms.inside_once or not driver.shows_statements)
             yield from self.send(self.sql.first if is_eager else sql.isolation(terms))
             self.watch.is_guarded = self.watch.has_snapshot = is_eager
         else:
+            if (yield from identity.verify(terms, driver.connection, self.ask)):
+                # The server's `completion_type` could make a plain ROLLBACK begin another transaction.
+                yield from self.ask("ROLLBACK AND NO CHAIN")
+            self.number = yield from abandoned.admit(terms.participant, driver.connection, self.ask)
+            self.sql = statements
             self.must_close = yield from identity.is_mariadb(driver.connection, self.ask)
             yield from self.send(self.sql.first)
         self.has_started = True
         yield from take_message(self)
+
+    def begin_in_postgres(self, driver: Driver) -> Steps[None]:
+        has_pooler, name = self.state.cluster.has_pooler, self.terms.participant
+        if is_idle(driver.connection) is False:
+            self.watch.refuse(ALREADY_OPEN)
+        has_asked = yield from identity.verify(self.terms, driver.connection, self.ask)
+        if name not in has_pooler and (session := session_of(driver.connection)):
+            # Behind a pooler, the driver knows another number.
+            has_pooler[name], has_asked = (yield from self.ask("SELECT pg_backend_pid()")) != str(session[1]), True
+        if has_asked:
+            yield from result_of(driver.rollback())
+        yield from result_of(driver.begin())
+        if has_pooler.get(name) and is_idle(driver.connection):
+            # The library would ask the pooler for a connection only with the application's first statement.
+            yield from self.ask(self.watch.idle())
 
     def ask(self, statement: str) -> Steps[str | None]:
         assert self.driver

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from ..errors import Conflict
+from ..sql import opening
 from ..steps import Pause, Steps, result_of
 from ..transactions.context import check_stray
 from .bare import Bare, driver_for
@@ -134,21 +135,22 @@ def fill_reserve(held: Held) -> Steps[None]:
 
 
 def wait_for(held: Held, name: str, source: Any) -> Steps[Driver]:
-    state = held.state
-    taken = [other for other, branch in [*state.databases.held.items()] if branch.driver]
-    taken += [*state.databases.reserve.spare, *filter(state.is_open_at, {*state.databases.borrowed})]
+    state, taken = held.state, held.state.connected()
     is_brief = state.retry.is_possible and not state.databases.reserve.missing and any(other > name for other in taken)
     timeout = POOL_TIMEOUT * random.uniform(0.5, 1) if taken else max(state.cluster.patience, POOL_TIMEOUT)
     try:
         if is_alchemy(source):
             from . import alchemy
 
-            return (yield from alchemy.connect(name, source, BRIEF_TIMEOUT if is_brief else None))
+            # Behind a pooler, the engine's own statements can hang, such as its ping.
+            may_hang = not held.terms.is_in_test and (taken or state.cluster.has_pooler.get(name))
+            bound = (opening.FURTHER_TIMEOUT if taken else opening.timeout(held.terms)) if may_hang else None
+            return (yield from alchemy.connect(name, source, BRIEF_TIMEOUT if is_brief else bound))
         return (yield from take(name, source, BRIEF_TIMEOUT if is_brief else timeout, is_async=held.is_async))
     except Exception as error:
         if not is_exhausted(error):
             raise
-        state.databases.reserve.has_run_dry = True
+        state.databases.reserve.has_run_dry = state.retry.lacks_connection = True
         raise Conflict(f"{name}: the pool has no free connection") from error
 
 

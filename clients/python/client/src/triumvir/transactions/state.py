@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Iterator, Sized
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -68,6 +69,10 @@ class Retry:
 
     is_possible: bool = False
     """Whether this process does the work again after a failure that may pass."""
+    until: float = 0.0
+    """When the patience ends, by the monotonic clock."""
+    lacks_connection: bool = False
+    """Whether a pool or a pooler had no free connection."""
     database_errors: list[BaseException] = field(default_factory=list)
     """The errors that are known to come from the connections of its blocks."""
     refused_locks: list[BaseException] = field(default_factory=list)
@@ -174,6 +179,9 @@ class State:
     step: SagaStep = field(default_factory=SagaStep)
     after: Callbacks = field(default_factory=Callbacks)
 
+    def __post_init__(self) -> None:
+        self.retry.until = time.monotonic() + self.cluster.patience
+
     def doom(self, what: str, error: BaseException | None = None) -> None:
         self.failure = self.failure or (what, error)
 
@@ -188,6 +196,11 @@ class State:
 
     def is_open_at(self, participant: str) -> bool:
         return any(one.block_at == participant for one in [*self.running])
+
+    def connected(self) -> set[str]:
+        """The databases at which it has a connection now."""
+        held = {name for name, branch in [*self.databases.held.items()] if branch.driver}
+        return {*held, *self.databases.reserve.spare, *filter(self.is_open_at, {*self.databases.borrowed})}
 
     def defers(self, signal: Signal) -> bool:
         """Whether the signal is sent with the commit. Otherwise, a step can handle its refusal."""

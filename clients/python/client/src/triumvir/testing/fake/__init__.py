@@ -39,7 +39,7 @@ from ...outbox import AsyncOutbox, BaseOutbox, Outbox
 from ...sagas.aio import AsyncSaga, AsyncSagaHandle
 from ...sagas.markers import Marker
 from ...sagas.threads import Saga, SagaHandle
-from ...steps import Steps, run, run_async, running_loop
+from ...steps import Steps, result_of, run, run_async, running_loop
 from ...transactions.branches import Branches
 from ...transactions.release import reason, release, trace
 from ...transactions.terms import Terms
@@ -160,6 +160,7 @@ class Fake:
         with ExitStack() as patches:
             calls: dict[str, Any] = {
                 "draw": self._draw,
+                "turn": lambda *_: result_of(None),
                 "is_back": self._is_back,
                 "commit": self._commit,
                 "abort": self._abort,
