@@ -65,6 +65,7 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         OUTBOX,
         CACHES,
         FORMER_PRIMARY,
+        "tests/test_server.py",
         "tests/test_waits.py",
     ];
     with_mysql(pytest(&files)?).await

@@ -16,7 +16,7 @@ from triumvir import sql
 from triumvir.registered import sources
 from triumvir.testing import LocalCluster
 from triumvir.testing.cluster import program
-from triumvir.testing.fixtures import triumvir_cluster, triumvir_fake  # noqa: F401
+from triumvir.testing.fixtures import triumvir_cluster, triumvir_fake, triumvir_server, triumvir_server_participants  # noqa: F401
 from triumvir.transactions import terms
 
 TABLES = {

@@ -1,4 +1,4 @@
-"""Tells the fixture `triumvir_cluster` about Django's test databases."""
+"""Tells the fixture `triumvir_server` about Django's test databases."""
 
 import pytest
 from django.conf import settings
@@ -6,8 +6,8 @@ from django.db import connections
 
 
 @pytest.fixture(scope="session")
-def triumvir_participants(django_db_setup):
-    """With `django_db_setup`, the cluster runs only while the test databases exist."""
+def triumvir_server_participants(django_db_setup):
+    """With `django_db_setup`, the server runs only while the test databases exist."""
     databases = {name: connections[alias].settings_dict for alias, name in settings.TRIUMVIR["databases"].items()}
     return {
         name: "postgres://{USER}@{HOST}:{PORT}/{NAME}".format_map(database)

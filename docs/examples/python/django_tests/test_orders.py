@@ -1,4 +1,4 @@
-"""Tests with pytest-django: one on a real cluster, and one without."""
+"""Tests with pytest-django: one with the test server, and one without."""
 
 import pytest
 from django.db import IntegrityError
@@ -6,7 +6,7 @@ from shop.models import Item, Order, place_order
 
 
 @pytest.mark.django_db(transaction=True, databases=["default", "stock"])
-def test_an_order_is_committed_in_both_databases_or_in_none(triumvir_cluster):
+def test_an_order_is_committed_in_both_databases_or_in_none(triumvir_server):
     Item.objects.using("stock").create(name="book", in_stock=1)
     place_order(1, "book")
     with pytest.raises(IntegrityError):

@@ -1,6 +1,6 @@
 """A subscription with a trial and a monthly charge, until the customer cancels: python subscription.py CUSTOMER
 
-The program's month lasts a second. test_subscription.py runs a whole year with the fake.
+The program's month lasts a second. test_subscription.py runs a whole year with the test server.
 """
 
 import sys

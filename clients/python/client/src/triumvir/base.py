@@ -31,8 +31,6 @@ from .transactions.terms import Terms
 log = logging.getLogger("triumvir")
 
 PHASES: dict[str, Phase] = {"aborted": "aborted", "committed": "committed", "expired": "unknown"}
-# Only a request with `step` commits without parts.
-NO_RESULT = '{"result":null}'
 
 
 class Client:
@@ -166,8 +164,7 @@ class Client:
                 saga = yield from self._sagas.start(name, input, transaction.id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the start of {name} had no answer") from error
-            if saga["transaction"] == transaction.id and not (transaction.parts or state.databases.held):
-                state.commit.report = state.commit.report or NO_RESULT
+            state.commit.is_bound |= saga["transaction"] == transaction.id
 
     def _send_signals(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
@@ -177,8 +174,7 @@ class Client:
                 yield from self._sagas.signal(signal, transaction.id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the signal for {signal.saga} had no answer") from error
-            if not (transaction.parts or state.databases.held):
-                state.commit.report = state.commit.report or NO_RESULT
+            state.commit.is_bound = True
 
     def _give_up(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""

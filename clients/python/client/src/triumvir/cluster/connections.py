@@ -148,6 +148,10 @@ class Connections:
         if self._process != os.getpid():
             # The connections belong to the process that has forked this one.
             self._idle, self._process = {}, os.getpid()
+        if replica not in self._idle:
+            # Each test may have a server of its own. This closes the connections to those that have ended.
+            for other in [*self._idle]:
+                self.is_connected(other)
         return self._idle.setdefault(replica, [])
 
     def _take(self, replica: str) -> Kept | None:

@@ -41,6 +41,8 @@ ABORT_PATIENCE = 3.0
 WITHOUT_IDENTITY = 1.0
 # A replica holds back its answer about a turn for at most so many seconds.
 TURN_WAIT_MAX = 20.0
+# Only a request with `step` commits without parts.
+NO_RESULT = '{"result":null}'
 
 
 @dataclass(frozen=True)
@@ -123,7 +125,7 @@ class Cluster:
 
     def commit(self, work: Branches, patience: float | None = None) -> Steps[None]:
         """Commits all parts, or none."""
-        report = work._state.commit.report
+        report = work._state.commit.report or (NO_RESULT if work._state.commit.is_bound and not work.parts else None)
         if not (work.parts or report):
             return
         parts = ",".join(document(name, part) for name, part in work.parts.items())

@@ -174,8 +174,9 @@ class atomic:
             if self._in_test_case():
                 # A TestCase commits nothing, so it needs no cluster.
                 from ..testing.fake import Fake
+                from ..testing.server import TestServer
 
-                if not Fake.active:
+                if not (Fake.active or TestServer._active):
                     stack.enter_context(Fake()).received = received_in_test_case(self._aliases())
             yield
 

@@ -8,9 +8,11 @@ from collections.abc import Iterable
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from django.conf import settings
 from django.db import connections
 
 from .engines import test_blocks
+from .settings import participants
 
 # By block of a TestCase.
 received: WeakKeyDictionary[object, dict[tuple[str, str], str]] = WeakKeyDictionary()
@@ -18,6 +20,12 @@ received: WeakKeyDictionary[object, dict[tuple[str, str], str]] = WeakKeyDiction
 
 def in_test_case(connection: Any) -> bool:
     return bool(test_blocks(connection))
+
+
+def databases() -> dict[str, str]:
+    """The participants that are in a TestCase in this thread, by alias."""
+    known = connections.all(initialized_only=True) if settings.configured else ()
+    return {one.alias: participants().get(one.alias, one.alias) for one in known if in_test_case(one)}
 
 
 def in_own_block(connection: Any) -> bool:

@@ -48,18 +48,18 @@ def register(participant: str, source: Any) -> Any:
     options = getattr(source, "kw", None)
     if not (hasattr(source, "dialect") and hasattr(source, "dispose")) and (options is None or options.get("binds")):
         raise TypeError(f"{participant}: register an engine, or a sessionmaker that is bound to one engine")
-    # A sessionmaker can be configured later.
-    if options is None or options.get("bind"):
+    # A sessionmaker can be configured later, and a test can bind it to a connection.
+    if options is None or hasattr(options.get("bind"), "dispose"):
         watched_engine(participant, source)
     return source
 
 
-def watched_engine(participant: str, source: Any) -> tuple[Any, Engine]:
+def watched_engine(participant: str, source: Any, given: Any = None) -> tuple[Any, Engine]:
     """The engine as the application has it, and the one for threads below that."""
-    given = source.kw.get("bind") if hasattr(source, "kw") else source
+    given = given or (source.kw.get("bind") if hasattr(source, "kw") else source)
     engine = getattr(given, "sync_engine", given)
     if not isinstance(engine, Engine):
-        raise TypeError(f"{participant}: the sessionmaker is not bound to an engine")
+        raise TypeError(f"{participant}: the sessionmaker is not bound to an engine. In a test, see `use_transaction`")
     participants = {participant}
     if names.setdefault(engine, participants) is participants:
         event.listen(engine, "before_cursor_execute", functools.partial(before, participants), retval=True)
@@ -251,9 +251,10 @@ class Alchemy(Driver):
     shows_statements = True
     is_concurrent = False
 
-    def __init__(self, participant: str, source: Any) -> None:
+    def __init__(self, participant: str, source: Any, engine: Any = None) -> None:
+        """A test gives the `engine`, because it may have bound the sessionmaker to its connection."""
         self.source = source
-        self.given, self.engine = watched_engine(participant, source)
+        self.given, self.engine = watched_engine(participant, source, engine)
         self.kind = KINDS.get(self.engine.dialect.name, self.engine.dialect.name)
         self.follows_server = self.engine.dialect.driver == "psycopg"
         self.bridge: Any = None

@@ -30,6 +30,9 @@ POLL = 0.001
 
 
 class Held:
+    restart = "ROLLBACK AND CHAIN"
+    """This statement drops all work in PostgreSQL, and leaves a transaction open."""
+
     def __init__(self, terms: Terms, source: Any, connect: Callable[[Held], Steps[Driver]]) -> None:
         self.terms, self.source, self.state, self.connect = terms, source, terms.state, connect
         self.is_async = False

@@ -101,7 +101,7 @@ class Watch:
             # No error yet: the application may be about to raise its own.
             self.note(ROLLED_BACK)
             # In a new transaction, a statement that the package does not see cannot commit by itself.
-            return "ROLLBACK AND CHAIN" if self.held.kind == "postgres" else self.idle()
+            return self.held.restart if self.held.kind == "postgres" else self.idle()
         if kind == "forbidden" or (kind == "commit" and not point):
             self.refuse(FORBIDDEN if kind == "forbidden" else COMMITTED)
         self.check_whole()

@@ -20,7 +20,7 @@ from . import local
 from .arguments import AsyncCall, Context
 from .attempt import Attempt
 from .base import BaseHandle, BaseSaga, End
-from .claims import LEASE
+from .claims import LEASE, LEASE_MAX
 from .description import SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
@@ -150,7 +150,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
 
     async def _work_off(self) -> None:
         """Runs what is due."""
-        worker, slot = Worker(self._client, self._plan, 1, None, LEASE), TaskSlot()
+        worker, slot = Worker(self._client, self._plan, 1, None, LEASE_MAX), TaskSlot()
         worker.keeper.slots.append(slot)
         with worker.keeper.keeping(lambda: None):
             while attempt := slot.attempt or await run_async(worker.claim(slot, 0)):

@@ -22,7 +22,7 @@ from . import local
 from .arguments import Call, Context
 from .attempt import Attempt
 from .base import BaseHandle, BaseSaga, End
-from .claims import LEASE
+from .claims import LEASE, LEASE_MAX
 from .description import SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
@@ -178,7 +178,7 @@ class Saga(BaseSaga[Triumvir]):
 
     def _work_off(self) -> None:
         """Runs what is due, in this thread."""
-        worker, slot = Worker(self._client, self._plan, 1, None, LEASE), ThreadSlot()
+        worker, slot = Worker(self._client, self._plan, 1, None, LEASE_MAX), ThreadSlot()
         while attempt := slot.attempt or run(worker.claim(slot, 0)):
             try:
                 self._perform(worker, slot, attempt)

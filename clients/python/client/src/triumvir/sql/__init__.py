@@ -110,7 +110,7 @@ def guard(terms: Terms) -> str:
 
 def timeouts(terms: Terms) -> str:
     """A worker that hangs in a step loses its locks with its attempt. One statement, so it costs no round trip."""
-    if not (millis := terms.transaction._state.step.millis):
+    if terms.is_in_test or not (millis := terms.transaction._state.step.millis):
         return POSTGRES_TIMEOUT
     idle = "'idle_in_transaction_session_timeout'"
     return (

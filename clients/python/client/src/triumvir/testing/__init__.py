@@ -1,9 +1,10 @@
-"""For tests of applications: a cluster on this machine, and a fake one without processes.
+"""For tests of applications: the engine in one process, a cluster of three, and the fake of earlier releases.
 
-pytest has both as fixtures: `triumvir_cluster` and `triumvir_fake`.
+pytest has them as fixtures: `triumvir_server`, `triumvir_cluster` and `triumvir_fake`.
 """
 
 from .cluster import LocalCluster
 from .fake import Fake
+from .server import TestServer
 
-__all__ = ["Fake", "LocalCluster"]
+__all__ = ["Fake", "LocalCluster", "TestServer"]

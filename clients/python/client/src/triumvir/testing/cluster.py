@@ -68,11 +68,7 @@ class LocalCluster:
             folder = Path(block.enter_context(tempfile.TemporaryDirectory(prefix="triumvir-")))
             port = block.enter_context(leased_ports())
             command = [program(), "dev", "--port", str(port), "--data", str(folder / "data")]
-            for name, what in self._participants.items():
-                command += ["--participant", f"{name}={what}"]
-            for name, destinations in self._outboxes.items():
-                listed = destinations if isinstance(destinations, str) else ",".join(destinations)
-                command += ["--outbox", f"{name}={listed}"]
+            command += options(self._participants, self._outboxes)
             block.enter_context(running(command, folder / "dev.log"))
             databases = [name for name, what in self._participants.items() if what.startswith(DATABASES)]
             block.callback(drain, databases, port)
@@ -86,20 +82,42 @@ class LocalCluster:
         self._block.close()
 
 
+def options(participants: Mapping[str, str], outboxes: Mapping[str, Sequence[str]]) -> list[str]:
+    command = []
+    for name, what in participants.items():
+        command += ["--participant", f"{name}={what}"]
+    for name, destinations in outboxes.items():
+        listed = destinations if isinstance(destinations, str) else ",".join(destinations)
+        command += ["--outbox", f"{name}={listed}"]
+    return command
+
+
+@contextmanager
+def as_default(replicas: Sequence[str]) -> Iterator[None]:
+    """Clients without `replicas` use these, without credentials."""
+    before = {name: os.environ.pop(name, None) for name in ("REPLICAS", "CREDENTIALS", "TRIUMVIR_CREDENTIALS")}
+    os.environ["REPLICAS"] = ",".join(replicas)
+    try:
+        yield
+    finally:
+        os.environ.pop("REPLICAS", None)
+        os.environ.update({name: value for name, value in before.items() if value is not None})
+
+
 # Stops the cluster as soon as nobody holds the other end of its standard input, even if the tests are killed.
 GUARD = '"$@" 3<&- </dev/null & { read _; kill $!; } <&3 >/dev/null & wait %1'
 
 
 @contextmanager
-def running(command: list[str], log: Path) -> Iterator[None]:
-    """Runs `triumvir dev`. Begins when the cluster is ready."""
+def running(command: list[str], log: Path, *, needs_guard: bool = True) -> Iterator[bytes]:
+    """Runs `triumvir dev` or the test server. Begins when that is ready, and yields its first line."""
     # Remembers elsewhere which folder has last used a database: this one does not stay.
     environment = {**os.environ, "XDG_STATE_HOME": str(log.parent)}
     guarded = ["sh", "-c", f"exec 3<&0; {GUARD}", "sh", *command]
     with (
         log.open("w") as errors,
         subprocess.Popen(
-            guarded,
+            guarded if needs_guard else command,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=errors,
@@ -108,10 +126,10 @@ def running(command: list[str], log: Path) -> Iterator[None]:
         ) as dev,
     ):
         assert dev.stdout
-        # It prints its guide when the cluster is ready.
-        if not dev.stdout.readline():
+        # It prints its guide or its addresses when it is ready.
+        if not (line := dev.stdout.readline()):
             raise RuntimeError(f"the cluster does not start: {log.read_text()}")
-        yield
+        yield line
 
 
 def drain(databases: list[str], port: int) -> None:

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from .cluster import LocalCluster
+from .cluster import LocalCluster, as_default
 from .fake import Fake
+from .server import TestServer
 
 
 @pytest.fixture(scope="session")
@@ -22,11 +23,21 @@ def triumvir_participants() -> Mapping[str, str]:
 @pytest.fixture(scope="session")
 def triumvir_cluster(triumvir_participants: Mapping[str, str]) -> Iterator[LocalCluster]:
     """A cluster on this machine for all tests. Clients without `replicas` use it."""
-    with LocalCluster(triumvir_participants) as cluster, pytest.MonkeyPatch.context() as patch:
-        patch.setenv("REPLICAS", ",".join(cluster.replicas))
-        patch.delenv("CREDENTIALS", raising=False)
-        patch.delenv("TRIUMVIR_CREDENTIALS", raising=False)
+    with LocalCluster(triumvir_participants) as cluster, as_default(cluster.replicas):
         yield cluster
+
+
+@pytest.fixture
+def triumvir_server_participants() -> Mapping[str, str]:
+    """The participants of the test server. Override this fixture if your tests commit in their databases."""
+    return {}
+
+
+@pytest.fixture
+def triumvir_server(triumvir_server_participants: Mapping[str, str]) -> Iterator[TestServer]:
+    """The real engine for this test alone, with a clock that the test can move. Clients without `replicas` use it."""
+    with TestServer(triumvir_server_participants) as server:
+        yield server
 
 
 @pytest.fixture

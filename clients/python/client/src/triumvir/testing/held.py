@@ -1,4 +1,4 @@
-"""The fake's branch at a registered database, which is committed directly."""
+"""A test's branch at a registered database, which is committed directly."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from ..steps import Steps, result_of
 from ..transactions.terms import Terms
 
 
-class FakeHeld(Held):
+class KeptHeld(Held):
     def __init__(
-        self, terms: Terms, source: Any, take_message: Callable[[Terms], None], keep: Callable[[FakeHeld], None]
+        self, terms: Terms, source: Any, take_message: Callable[[Terms], None], keep: Callable[[KeptHeld], None]
     ) -> None:
         super().__init__(terms, source, connect)
         terms.is_in_test, terms.is_prompt = True, False

@@ -1,4 +1,4 @@
-"""The fake's database of local steps. It keeps the markers in memory, so any database will do."""
+"""A test's database of local steps. It keeps the markers in memory, so any database will do."""
 
 from __future__ import annotations
 
@@ -12,16 +12,17 @@ from ..sagas.attempt import Attempt
 from ..sagas.markers import TAKEN, Database, Marker
 from ..steps import Steps
 from ..transactions.terms import Terms
-from .held import FakeHeld
+from .held import KeptHeld
 
 
-class FakeDatabase(Database):
+class KeptDatabase(Database):
     def __init__(self, markers: dict[str, Marker], reach_prepare: Callable[[Terms], None], *fields: Any) -> None:
         super().__init__(*fields)
         self._markers, self._reach_prepare = markers, reach_prepare
+        self.branch: Callable[..., KeptHeld] = KeptHeld
 
     def hold(self, terms: Terms) -> Held:
-        held = FakeHeld(terms, self.source, lambda _: None, lambda _: self._reach_prepare(terms))
+        held = self.branch(terms, self.source, lambda _: None, lambda _: self._reach_prepare(terms))
         if self.connect is not sources.connect:
             held.connect = self.connect
         return held
@@ -31,7 +32,7 @@ class FakeDatabase(Database):
         return ""
 
     def commit(self, held: Held, attempt: Attempt, marker: Marker) -> Steps[None]:
-        assert isinstance(held, FakeHeld)
+        assert isinstance(held, KeptHeld)
         self._insert(attempt, marker)
         try:
             yield from held.prepare()

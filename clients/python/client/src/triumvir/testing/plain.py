@@ -1,4 +1,4 @@
-"""The fake's branches on connections that have no guard: SQLite, MySQL, mocks, and anything else."""
+"""A test's branches on connections that have no guard: SQLite, MySQL, mocks, and anything else."""
 
 from __future__ import annotations
 

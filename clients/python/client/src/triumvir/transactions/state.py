@@ -109,6 +109,8 @@ class Commit:
     """For each outermost block of Django, its open savepoints. Their rollback drops starts and signals."""
     may_be_bound: bool = False
     """Whether a saga may wait for its outcome."""
+    is_bound: bool = False
+    """Whether a saga is known to wait for it."""
     report: str | None = None
     """The JSON of the object `step` in the commit request, without `next`. It has at least one field."""
     next_claim: str | None = None

@@ -1,56 +1,52 @@
-"""A cluster that exists only in this process."""
+"""A cluster that exists only in this process. It stays at feature level 9, and `TestServer` supersedes it."""
 
 from __future__ import annotations
 
-import asyncio
 import difflib
 import functools
 import json
-import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, MutableMapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from contextlib import (
-    AbstractAsyncContextManager,
-    AbstractContextManager,
-    AsyncExitStack,
     ExitStack,
-    asynccontextmanager,
-    contextmanager,
     nullcontext,
     suppress,
 )
-from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, ClassVar, Literal, TypeVar, overload
+from typing import Any, ClassVar, Literal, NoReturn, overload
 from unittest import mock
 
 from ...aio import AsyncTriumvir
 from ...base import Client
 from ...borrowed import blocks
-from ...borrowed.branch import Branch, Loan
+from ...borrowed.branch import Branch as Branch
+from ...borrowed.branch import Loan as Loan
 from ...client import Triumvir as Triumvir
 from ...cluster.data import Duration, seconds, written
 from ...cluster.exchange import Cluster, Outcome
 from ...cluster.requests import Requests
-from ...errors import AlreadyDone, Conflict, Refused, Unknown
+from ...cluster.sending import Exchange
+from ...errors import AlreadyDone as AlreadyDone
+from ...errors import Conflict as Conflict
+from ...errors import Refused, Unknown
 from ...ids import checked_id, new_id
 from ...messages import ALLOWED, NEEDED, wrong_message
 from ...outbox import AsyncOutbox, BaseOutbox, Outbox
 from ...sagas.aio import AsyncSaga, AsyncSagaHandle
-from ...sagas.markers import Marker
+from ...sagas.markers import Marker as Marker
 from ...sagas.threads import Saga, SagaHandle
 from ...steps import Steps, result_of, run, run_async, running_loop
 from ...transactions.branches import Branches
 from ...transactions.release import reason, release, trace
 from ...transactions.terms import Terms
 from ...values import document
-from .. import plain
-from ..held import FakeHeld
-from ..local import FakeDatabase
+from .. import plain as plain
+from ..held import KeptHeld
+from ..kept import KeptWork, Waiting
+from ..local import KeptDatabase
 from .relay import Relay, Row
 from .sagas import Sagas
 
-C = TypeVar("C")
 Step = Literal["begin", "prepare", "commit", "answer"]
 
 # For the parts that are lists: the fields that an entry needs, and those that it may have.
@@ -60,7 +56,7 @@ ENTRIES = {
 }
 
 
-class Fake:
+class Fake(KeptWork):
     """Takes the place of the cluster for all clients of this process, for the length of a `with` block.
 
     The work is committed or rolled back at the end of its transaction, with the driver's own methods. So it needs no
@@ -71,20 +67,14 @@ class Fake:
     """How many are in use."""
 
     def __init__(self) -> None:
+        super().__init__()
         self.committed: list[Branches] = []
         """The transactions that are committed. `parts` has what each does at its participants."""
         self.fields = {"prepared", "sql", "publish", "request", "operations"}
         """A field that looks like one of these is refused as misspelt. Add such fields of your own participants."""
-        self.received: MutableMapping[tuple[str, str], str] = {}
-        """In place of the table of `once`: by consumer and message, the id of the committed transaction."""
-        self._holders: dict[tuple[str, str], Terms] = {}
-        self._lock = threading.Lock()
         self._failures: list[tuple[Step, str | None, Exception]] = []
-        self._held: dict[str, list[Waiting]] = {}
-        self._aborted: set[str] = set()
         self._sagas = Sagas()
         self._relay = Relay(self._sagas)
-        self._markers: dict[str, Marker] = {}
         self._patches = ExitStack()
 
     def fail(self, step: Step, error: Exception, *, at: str | None = None) -> None:
@@ -160,6 +150,7 @@ class Fake:
         with ExitStack() as patches:
             calls: dict[str, Any] = {
                 "draw": self._draw,
+                "send": refuse_newer,
                 "turn": lambda *_: result_of(None),
                 "is_back": self._is_back,
                 "commit": self._commit,
@@ -175,7 +166,7 @@ class Fake:
             patches.enter_context(mock.patch.object(BaseOutbox, "_insert", self._relay.beside(BaseOutbox._insert)))
             patches.enter_context(mock.patch("triumvir.sagas.heartbeats.EVERY", 0))
             patches.enter_context(mock.patch("triumvir.sagas.deputy.running", lambda *_: nullcontext(lambda: None)))
-            database = functools.partial(FakeDatabase, self._markers, self._reach_prepare)
+            database = functools.partial(KeptDatabase, self._markers, self._reach_prepare)
             patches.enter_context(mock.patch("triumvir.sagas.local.Database", database))
             patches.enter_context(mock.patch.object(blocks, "entered", self._branch))
             patches.enter_context(mock.patch.object(blocks, "async_entered", self._async_branch))
@@ -221,45 +212,12 @@ class Fake:
                     failure[2].id = txn
                 raise failure[2]
 
-    @contextmanager
-    def _branch(self, terms: Loan, connection: AbstractContextManager[C], known: blocks.Known) -> Iterator[C]:
-        terms.is_in_test = True
-        with ExitStack() as block:
-            opened = block.enter_context(connection)
-            terms.opened(connection, opened)
-            branch = plain.branch(opened, terms, known)
-            with branch.block():
-                self._take_message(terms)
-                branch.hand_over()
-                yield opened
-                self._reach_prepare(terms)
-            self._keep(Waiting(terms, functools.partial(end_block, branch, block.pop_all().__exit__), None))
-
-    @asynccontextmanager
-    async def _async_branch(
-        self, terms: Loan, connection: AbstractAsyncContextManager[C], known: blocks.Known
-    ) -> AsyncIterator[C]:
-        terms.is_in_test = True
-        async with AsyncExitStack() as block:
-            opened = await block.enter_async_context(connection)
-            terms.opened(connection, opened)
-            branch = plain.branch(opened, terms, known)
-            async with branch.async_block():
-                self._take_message(terms)
-                branch.hand_over()
-                yield opened
-                self._reach_prepare(terms)
-            self._keep(Waiting(terms, functools.partial(end_block, branch, block.pop_all().__aexit__), running_loop()))
-
-    def _hold(self, client: Client, terms: Terms) -> FakeHeld:
-        def keep(held: FakeHeld) -> None:
+    def _hold(self, client: Client, terms: Terms) -> KeptHeld:
+        def keep(held: KeptHeld) -> None:
             self._reach_prepare(terms)
             self._keep(Waiting(terms, held.end, running_loop() if isinstance(client, AsyncTriumvir) else None))
 
-        return FakeHeld(terms, client._source(terms.participant), self._take_message, keep)
-
-    def _keep(self, work: Waiting) -> None:
-        self._held.setdefault(work.terms.txn, []).append(work)
+        return KeptHeld(terms, client._source(terms.participant), self._take_message, keep)
 
     def _reach_prepare(self, terms: Terms) -> None:
         try:
@@ -267,17 +225,6 @@ class Fake:
         except Exception as error:
             terms.transaction._state.retry.database_errors.append(error)
             raise
-
-    def _take_message(self, terms: Terms) -> None:
-        if not (key := terms.once):
-            return
-        with self._lock:
-            if key in self.received:
-                raise AlreadyDone(*key)
-            holder = self._holders.get(key)
-            if holder and not (holder.fate.is_rolled_back or holder.txn in self._aborted):
-                raise Conflict(f"{terms.participant}: another transaction still works on the message {key.id}")
-            self._holders[key] = terms
 
     def _draw(self) -> Steps[str]:
         yield from ()
@@ -295,16 +242,10 @@ class Fake:
             self._check(transaction)
             self._sagas.admit(transaction)
             self._reach("commit", txn=transaction.id)
-            held = self._held.get(transaction.id, [])
-            while held:
-                yield from held.pop(0).end(None)
+            yield from self._commit_kept(transaction)
         except BaseException as error:
             yield from self._abort(transaction.id, (), 0, release(transaction._state, error), trace(error))
             raise
-        with self._lock:
-            for key, holder in list(self._holders.items()):
-                if holder.txn == transaction.id and not holder.fate.is_rolled_back:
-                    self.received[key] = self._holders.pop(key).txn
         self.committed.append(transaction)
         self._sagas.committed(transaction)
         self._reach("answer", txn=transaction.id)
@@ -320,9 +261,7 @@ class Fake:
         txn = checked_id(txn)
         if any(one.id == txn for one in self.committed):
             return "committed"
-        self._aborted.add(txn)
-        for held in self._held.pop(txn, []):
-            yield from held.end(Conflict(f"transaction {txn} is aborted"))
+        yield from self._roll_back_kept(txn)
         self._sagas.aborted(txn, step, traceback)
         return "aborted"
 
@@ -352,39 +291,14 @@ class Fake:
         return next(filter(None, map(wrong_message, part.get("publish", ()))), None)
 
 
+def refuse_newer(_: Cluster, exchange: Exchange) -> NoReturn:
+    raise NotImplementedError(
+        f"the fake does not know {exchange.method} {exchange.path or exchange.call}, and gets no new features: use "
+        "`triumvir.testing.TestServer`, or the fixture triumvir_server"
+    )
+
+
 def identify(cluster: Cluster) -> Steps[str]:
     """Clients with the same ports count as those of one cluster."""
     yield from ()
     return ",".join(sorted({replica.rpartition(":")[2] for replica in cluster.replicas.all()}))
-
-
-@dataclass
-class Waiting:
-    """Work in a database that waits for the end of its transaction."""
-
-    terms: Terms
-    finish: Callable[[Exception | None], Steps[None]]
-    """Rolls back after an error, and commits otherwise."""
-    loop: asyncio.AbstractEventLoop | None
-
-    def end(self, error: Exception | None) -> Steps[None]:
-        if not self.loop or self.loop is running_loop():
-            yield from self.finish(error)
-        elif self.loop.is_running():
-            # A test client runs the service that has joined in a thread of its own.
-            asyncio.run_coroutine_threadsafe(run_async(self.finish(error)), self.loop).result()
-        else:
-            raise RuntimeError("the event loop of a joined block has ended: use the test client in a `with` block")
-
-
-def end_block(branch: Branch, leave: Callable[..., Any], error: Exception | None) -> Steps[None]:
-    """Ends the work, and then the `with` block of its connection."""
-    try:
-        if error:
-            yield from branch.abandon()
-        elif not branch.terms.is_managed:
-            yield from branch.commit()
-    except BaseException as failure:
-        yield leave(type(failure), failure, failure.__traceback__)
-        raise
-    yield leave(error and type(error), error, None)

@@ -1,0 +1,136 @@
+"""Work that a test does not prepare. It stays on its connection until its transaction ends."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator, MutableMapping
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    ExitStack,
+    asynccontextmanager,
+    contextmanager,
+)
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from ..borrowed import blocks
+from ..borrowed.branch import Branch, Loan
+from ..client import Triumvir as Triumvir
+from ..errors import AlreadyDone, Conflict
+from ..sagas.markers import Marker
+from ..steps import Steps, run_async, running_loop
+from ..transactions.branches import Branches
+from ..transactions.terms import Terms
+from . import plain
+
+C = TypeVar("C")
+
+
+class KeptWork:
+    """The base of the fake, and of the test server's outer transactions."""
+
+    def __init__(self) -> None:
+        self.received: MutableMapping[tuple[str, str], str] = {}
+        """In place of the table of `once`: by consumer and message, the id of the committed transaction."""
+        self._holders: dict[tuple[str, str], Terms] = {}
+        self._lock = threading.Lock()
+        self._held: dict[str, list[Waiting]] = {}
+        self._aborted: set[str] = set()
+        self._markers: dict[str, Marker] = {}
+
+    @contextmanager
+    def _branch(self, terms: Loan, connection: AbstractContextManager[C], known: blocks.Known) -> Iterator[C]:
+        terms.is_in_test = True
+        with ExitStack() as block:
+            opened = block.enter_context(connection)
+            terms.opened(connection, opened)
+            branch = plain.branch(opened, terms, known)
+            with branch.block():
+                self._take_message(terms)
+                branch.hand_over()
+                yield opened
+                self._reach_prepare(terms)
+            self._keep(Waiting(terms, functools.partial(end_block, branch, block.pop_all().__exit__), None))
+
+    @asynccontextmanager
+    async def _async_branch(
+        self, terms: Loan, connection: AbstractAsyncContextManager[C], known: blocks.Known
+    ) -> AsyncIterator[C]:
+        terms.is_in_test = True
+        async with AsyncExitStack() as block:
+            opened = await block.enter_async_context(connection)
+            terms.opened(connection, opened)
+            branch = plain.branch(opened, terms, known)
+            async with branch.async_block():
+                self._take_message(terms)
+                branch.hand_over()
+                yield opened
+                self._reach_prepare(terms)
+            self._keep(Waiting(terms, functools.partial(end_block, branch, block.pop_all().__aexit__), running_loop()))
+
+    def _keep(self, work: Waiting) -> None:
+        self._held.setdefault(work.terms.txn, []).append(work)
+
+    def _reach_prepare(self, terms: Terms) -> None:
+        """The fake can inject a failure here."""
+
+    def _take_message(self, terms: Terms) -> None:
+        if not (key := terms.once):
+            return
+        with self._lock:
+            if key in self.received:
+                raise AlreadyDone(*key)
+            holder = self._holders.get(key)
+            if holder and not (holder.fate.is_rolled_back or holder.txn in self._aborted):
+                raise Conflict(f"{terms.participant}: another transaction still works on the message {key.id}")
+            self._holders[key] = terms
+
+    def _commit_kept(self, transaction: Branches) -> Steps[None]:
+        held = self._held.get(transaction.id, [])
+        while held:
+            yield from held.pop(0).end(None)
+        with self._lock:
+            for key, holder in list(self._holders.items()):
+                if holder.txn == transaction.id and not holder.fate.is_rolled_back:
+                    self.received[key] = self._holders.pop(key).txn
+
+    def _roll_back_kept(self, txn: str) -> Steps[None]:
+        self._aborted.add(txn)
+        for held in self._held.pop(txn, []):
+            yield from held.end(Conflict(f"transaction {txn} is aborted"))
+
+
+@dataclass
+class Waiting:
+    """Work in a database that waits for the end of its transaction."""
+
+    terms: Terms
+    finish: Callable[[Exception | None], Steps[None]]
+    """Rolls back after an error, and commits otherwise."""
+    loop: asyncio.AbstractEventLoop | None
+
+    def end(self, error: Exception | None) -> Steps[None]:
+        if not self.loop or self.loop is running_loop():
+            yield from self.finish(error)
+        elif self.loop.is_running():
+            # A test client runs the service that has joined in a thread of its own.
+            asyncio.run_coroutine_threadsafe(run_async(self.finish(error)), self.loop).result()
+        else:
+            raise RuntimeError("the event loop of a joined block has ended: use the test client in a `with` block")
+
+
+def end_block(branch: Branch, leave: Callable[..., Any], error: Exception | None) -> Steps[None]:
+    """Ends the work, and then the `with` block of its connection."""
+    try:
+        if error:
+            yield from branch.abandon()
+        elif not branch.terms.is_managed:
+            yield from branch.commit()
+    except BaseException as failure:
+        yield leave(type(failure), failure, failure.__traceback__)
+        raise
+    yield leave(error and type(error), error, None)
