@@ -63,6 +63,7 @@ class Client:
         self._cluster = Cluster(replicas, patience, Connections(Credentials(credentials, token_file, replicas)))
         self._sagas = Requests(self._cluster)
         self._databases = {checked_name(name): sources.register(name, one) for name, one in (databases or {}).items()}
+        self._cluster.known.update(self._databases)
         self._retry_on = tuple(retry_on)
 
     def independent(self) -> AbstractContextManager[None]:
@@ -78,7 +79,7 @@ class Client:
         self._cluster.connections.close()
 
     def _attempts(self, work: object, *arguments: object) -> Attempts:
-        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments), {*self._databases})
+        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments))
 
     def _outer(self, *, can_wait: bool) -> Steps[Branches | None]:
         """The transaction to join. A task that starts while that commits learns its outcome first."""

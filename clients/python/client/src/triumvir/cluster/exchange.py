@@ -61,6 +61,8 @@ class Cluster:
 
     def __init__(self, replicas: Sequence[str] | None, patience: float, connections: Connections) -> None:
         self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
+        self.known: set[str] = set()
+        """The databases that this client has registered or entered."""
         self.has_pooler: dict[str, bool] = {}
         """By participant, whether this client reaches it through a pooler, once a connection has shown that."""
         self._clock: Clock | None = None
@@ -108,6 +110,7 @@ class Cluster:
         known = answer["participants"][0]
         if not (known["prepare"] or known.get("first")):
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
+        self.known.add(participant)
         identity = known.get("identity") or {}
         database = Database(known["kind"], identity.get("query"), identity.get("value"))
         self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY

@@ -16,7 +16,9 @@ from ..ids import NAME
 def client() -> Triumvir:
     """The client of this project."""
     options = getattr(settings, "TRIUMVIR", {})
-    return Triumvir(**{key: value for key, value in options.items() if key not in ("databases", "prompt")})
+    made = Triumvir(**{key: value for key, value in options.items() if key not in ("databases", "prompt")})
+    made._cluster.known.update(options["databases"].values() if options.get("databases") else settings.DATABASES)
+    return made
 
 
 def is_always_prompt() -> bool:

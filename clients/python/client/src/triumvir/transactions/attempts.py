@@ -43,15 +43,12 @@ CROWDED = ("55P03", "53300", 1205, 1040)
 class Attempts:
     """The attempts at the same work."""
 
-    def __init__(
-        self, cluster: Cluster, retry_on: Sequence[type[Exception]], arguments: Arguments, registered: set[str]
-    ) -> None:
+    def __init__(self, cluster: Cluster, retry_on: Sequence[type[Exception]], arguments: Arguments) -> None:
         self.last: Branches | None = None
         self._cluster, self._arguments = cluster, arguments
         self._until = time.monotonic() + cluster.patience
         self._retry_on = tuple(retry_on)
-        self._pause, self._registered, self._needs_turns = PAUSE, registered, False
-        self._entered: set[str] = set()
+        self._pause, self._needs_turns = PAUSE, False
         self._turn: str | None = None
 
     @property
@@ -108,8 +105,7 @@ class Attempts:
         """No database sees a deadlock that spans two of them. So the cluster lets such retries run one at a time."""
         is_crowded = any((mysql_number(one) or sqlstate(one)) in CROWDED for one in causes(error))
         self._needs_turns |= is_crowded or state.retry.lacks_connection
-        self._entered |= {*state.databases.borrowed, *state.databases.held}
-        if self._needs_turns and len(databases := sorted(self._registered | self._entered)) > 1:
+        if self._needs_turns and len(databases := sorted(self._cluster.known)) > 1:
             self._turn = str(uuid.uuid4())
             yield from self._cluster.turn(self._turn, databases, self._until - time.monotonic())
 
