@@ -37,9 +37,14 @@ def mysql_number(error: BaseException) -> int | None:
     return number if isinstance(number, int) else None
 
 
+def has_code(error: BaseException | None, *codes: object) -> bool:
+    """Whether an error, or one below it, has one of these SQLSTATEs or numbers of MariaDB and MySQL."""
+    return any((mysql_number(cause) or sqlstate(cause)) in codes for cause in causes(error))
+
+
 def is_read_only(error: BaseException | None) -> bool:
     """Whether it comes from a read-only server. That may be the former primary, which no new connection would reach."""
-    return any((mysql_number(cause) or sqlstate(cause)) in READ_ONLY for cause in causes(error))
+    return has_code(error, *READ_ONLY)
 
 
 def is_lost_connection(error: BaseException) -> bool:

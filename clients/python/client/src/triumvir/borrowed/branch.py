@@ -92,7 +92,7 @@ class Branch:
         raise NotImplementedError
 
     def commit(self) -> Steps[None]:
-        """Only the fake commits."""
+        """Only a test commits."""
         yield self.connection.commit()
 
     def discard(self) -> Steps[None]:

@@ -58,7 +58,7 @@ class Driver:
         raise NotImplementedError
 
     def commit(self) -> Any:
-        """Commits the library's own transaction. Only the fake cluster calls it."""
+        """Commits the library's own transaction. Only the fake calls it."""
         raise NotImplementedError
 
     def release(self, close: bool) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..causes import causes, mysql_number
+from ..causes import has_code
 from ..steps import Steps
 from .bare import Bare
 from .held import Held
@@ -34,5 +34,5 @@ def is_reading(held: Held) -> Steps[bool]:
         if held.kind == "mariadb":
             yield from held.ask(held.watch.idle())
     except Exception as error:
-        return any(mysql_number(cause) == OUT_OF_SYNC for cause in causes(error))
+        return has_code(error, OUT_OF_SYNC)
     return False

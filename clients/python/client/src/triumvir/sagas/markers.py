@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
 from .. import sql
-from ..causes import causes, is_unique_violation, mysql_number, sqlstate
+from ..causes import causes, has_code, is_unique_violation
 from ..cluster.data import Document
 from ..cluster.requests import Requests
 from ..errors import Conflict, NotPrepared, Unknown
@@ -114,7 +114,7 @@ class Database:
             is_ours = self.kind == "mariadb" or "triumvir_step" in str(cause)
             if is_ours and is_unique_violation(cause):
                 raise Conflict(f"{self.name}: {TAKEN}") from None
-            if is_ours and (mysql_number(cause) or sqlstate(cause)) in NOT_NULL:
+            if is_ours and has_code(cause, *NOT_NULL):
                 raise NotPrepared(f"{self.name}: by the database's clock, the attempt is more than a day old") from None
             raise
 
@@ -138,7 +138,7 @@ class Database:
         try:
             return (yield from self._alone(attempt, read))
         except Exception as error:
-            if any((mysql_number(one) or sqlstate(one)) in ("42P01", 1146) for one in causes(error)):
+            if has_code(error, "42P01", 1146):
                 # It was dropped, or the database is new.
                 self.table = None
             raise
@@ -184,7 +184,7 @@ class Database:
             # At this level, InnoDB locks no gaps, into which the steps insert.
             yield from self._change(attempt, delete, READ_COMMITTED)
         except Exception as error:
-            if NEEDS_ROW_LOG not in map(mysql_number, causes(error)):
+            if not has_code(error, NEEDS_ROW_LOG):
                 raise
             yield from self._change(attempt, delete)
         return True

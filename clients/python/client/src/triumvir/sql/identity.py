@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ..causes import causes, mysql_number, sqlstate
+from ..causes import has_code
 from ..cluster.exchange import Database
 from ..errors import NotPrepared
 from ..steps import Steps
@@ -30,7 +30,7 @@ def is_mariadb(connection: Any, ask: Ask) -> Steps[bool]:
 
 
 def is_denied(error: BaseException) -> bool:
-    return any(sqlstate(cause) in DENIED or mysql_number(cause) in DENIED for cause in causes(error))
+    return has_code(error, *DENIED)
 
 
 def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:

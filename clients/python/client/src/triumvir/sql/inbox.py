@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import NoReturn, Protocol
 
 from .. import sql
-from ..causes import causes, mysql_number, sqlstate
+from ..causes import causes, has_code, mysql_number
 from ..cluster.exchange import ABORT_PATIENCE
 from ..errors import AlreadyDone, Conflict, Error, NotPrepared
 from ..ids import checked_id
@@ -163,7 +163,7 @@ class PostgresInbox(Inbox):
                 "ON CONFLICT (consumer, id) DO NOTHING RETURNING 1"
             )
         except Exception as error:
-            if "42P01" not in map(sqlstate, causes(error)):
+            if not has_code(error, "42P01"):
                 raise
             with_table.discard(self.participant)
             raise Conflict(f"{self.participant}: the table triumvir_received is gone") from error
@@ -192,7 +192,7 @@ class PostgresInbox(Inbox):
             for statement in (alone, POSTGRES_TABLE, branch.sql.last[0], "COMMIT AND CHAIN", *branch.sql.first):
                 yield from branch.ask(statement)
         except Exception as error:
-            if "42501" not in map(sqlstate, causes(error)):
+            if not has_code(error, "42501"):
                 raise
             raise self.no_table("this user may not create it", POSTGRES_TABLE) from error
 
@@ -242,7 +242,7 @@ class MysqlInbox(Inbox):
                 holder = yield from self.branch.ask(f"SELECT txn FROM {marker}")
             except Exception as error:
                 # Without the right to read it, every holder counts as prepared.
-                if DENIED not in map(mysql_number, causes(error)):
+                if not has_code(error, DENIED):
                     raise
         yield from self.end()
         yield from self.start()

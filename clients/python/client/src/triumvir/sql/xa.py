@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from .. import sql
-from ..causes import causes, mysql_number
+from ..causes import has_code
 from ..steps import Steps, result_of
 from .mistakes import FAILED, LATE_ISOLATION
 
@@ -46,6 +46,6 @@ def roll_back(statements: sql.Sql, execute: Callable[[str], object], has_started
         try:
             yield from result_of(execute(rollback))
         except Exception as error:
-            if not any(mysql_number(cause) in NOTHING_LEFT for cause in causes(error)):
+            if not has_code(error, *NOTHING_LEFT):
                 raise
     yield from result_of(execute(restore))

@@ -14,6 +14,7 @@ from .. import background
 from ..causes import (
     causes,
     has_any,
+    has_code,
     is_from_driver,
     is_lost_connection,
     mysql_number,
@@ -103,8 +104,7 @@ class Attempts:
 
     def _take_turn(self, error: Exception, state: State) -> Steps[None]:
         """No database sees a deadlock that spans two of them. So the cluster lets such retries run one at a time."""
-        is_crowded = any((mysql_number(one) or sqlstate(one)) in CROWDED for one in causes(error))
-        self._needs_turns |= is_crowded or state.retry.lacks_connection
+        self._needs_turns |= has_code(error, *CROWDED) or state.retry.lacks_connection
         if self._needs_turns and len(databases := sorted(self._cluster.known)) > 1:
             self._turn = str(uuid.uuid4())
             yield from self._cluster.turn(self._turn, databases, self._until - time.monotonic())
