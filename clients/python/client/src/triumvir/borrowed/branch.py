@@ -13,9 +13,7 @@ from ..errors import NotPrepared
 from ..sql import Sql, abandoned
 from ..sql.drivers import first_value
 from ..sql.identity import Ask, is_mariadb, verify
-from ..sql.mistakes import (
-    mistake_behind,
-)
+from ..sql.mistakes import mistake_behind
 from ..steps import Steps, clean_up, run, run_async
 from ..transactions.context import inside
 from ..transactions.terms import Terms

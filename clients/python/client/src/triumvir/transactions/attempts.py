@@ -11,15 +11,7 @@ import uuid
 from collections.abc import Sequence
 
 from .. import background
-from ..causes import (
-    causes,
-    has_any,
-    has_code,
-    is_from_driver,
-    is_lost_connection,
-    mysql_number,
-    sqlstate,
-)
+from ..causes import causes, has_any, has_code, is_from_driver, is_lost_connection, mysql_number, sqlstate
 from ..cluster.exchange import PAUSE, PAUSE_MAX, Cluster
 from ..errors import AlreadyDone, Conflict, Unavailable, Unknown
 from ..steps import Pause, Steps, run

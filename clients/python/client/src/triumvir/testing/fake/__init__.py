@@ -7,11 +7,7 @@ import functools
 import json
 import time
 from collections.abc import Awaitable, Mapping, Sequence
-from contextlib import (
-    ExitStack,
-    nullcontext,
-    suppress,
-)
+from contextlib import ExitStack, nullcontext, suppress
 from types import TracebackType
 from typing import Any, ClassVar, Literal, NoReturn, overload
 from unittest import mock
