@@ -111,8 +111,10 @@ def test_work_raises_the_refusal_of_its_first_claim(kind, triumvir_cluster):
 
 
 def test_no_answer_is_not_taken_for_a_refusal(kind, triumvir_cluster):
-    # The gateway answers PUT and GET with 501.
-    with gateway(triumvir_cluster.replicas[0]) as (address, _):
+    def fail(path, _):
+        return (501, {}) if path.startswith("/v1/sagas/") else None
+
+    with gateway(triumvir_cluster.replicas[0], instead=fail) as (address, _):
         client = Triumvir([address], patience=0)
         order = client.saga(kind)
         with pytest.raises(Unknown, match="can be retried"):

@@ -201,7 +201,10 @@ def test_replicas_of_634e3262_get_nothing_new(kind, triumvir_cluster):
             refused.append(path.partition("?")[0])
             return 400, {"code": "TV0010", "detail": f"unknown field `{name}`", "retry": "no"}
 
-    with gateway(triumvir_cluster.replicas[0], instead=older) as (address, _):
+    def without_newer(_, answer):
+        return answer[0], {name: value for name, value in answer[1].items() if name not in ("visit", "feature_level")}
+
+    with gateway(triumvir_cluster.replicas[0], without_newer, older) as (address, _):
         order, newer = (Triumvir([address]).saga(kind, version=version) for version in (None, 1))
         for code in order, newer:
             code.call(name="a", timeout=LONG)(lambda call: call.failures or b"no JSON")
