@@ -1,6 +1,7 @@
 //! Describes outcomes and abort causes for clients and operators, and for log lines.
 
 use triumvir_protocol::{AbortCause, AbortReason, Decision, NoReason, ParticipantId};
+use triumvir_wire::document::publish::Blame;
 use triumvir_wire::message::decision_wire;
 use triumvir_wire::v1;
 
@@ -62,7 +63,12 @@ pub(crate) fn cause_text(names: &Directory, cause: &AbortCause) -> String {
     let name = |id: &ParticipantId| names.name(*id);
     match cause {
         AbortCause::No(id, NoReason::Resource { code, detail, .. }) => {
-            format!("{} refused: {code}: {detail}", name(id))
+            // The adapter of a broker tells the relay of an outbox in JSON which message it refuses.
+            let blame = serde_json::from_str::<Blame>(detail).ok();
+            match blame.filter(|_| matches!(&**code, "malformed" | "no-destination")) {
+                Some(blame) => format!("{} refused: {code}: {blame}", name(id)),
+                None => format!("{} refused: {code}: {detail}", name(id)),
+            }
         }
         AbortCause::No(id, NoReason::Overtaken) => format!(
             "{} refused: an abort or a question about this transaction arrived before the request to \
