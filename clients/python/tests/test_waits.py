@@ -23,7 +23,8 @@ from test_contract import Order, OutOfStock, having
 from triumvir import Conflict
 from triumvir.django import atomic, client
 
-PATIENCE = 180
+# This is the default. Without turns, the lock timeouts of the transfers add up to more.
+PATIENCE = 60
 with_postgres = pytest.mark.skipif(IS_MYSQL, reason="PgBouncer is for PostgreSQL")
 POOLER = """
 [databases]
