@@ -87,7 +87,7 @@ export class Triumvir<D = Databases> {
    */
   join(id: unknown, options: Abortable = {}): Pick<Transaction<D>, "id" | "at"> {
     checkOptions(options, "signal");
-    const state = new State(this.cluster, checkedId(id), passedBlock);
+    const state = new State(this.cluster, checkedId(id), this.runner.passedBlock);
     state.isForeign = true;
     const { signal } = options;
     return {

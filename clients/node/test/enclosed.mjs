@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import knex from "knex";
 import { AlreadyDone, guarded, Refused } from "triumvir";
+import { url } from "./server.mjs";
 import * as shop from "./shop.mjs";
 
 const { assertRows, ignore, insert, isMysql, mistake, newPool, nextNumber, OutOfStock, raise, rowsOf, serverFor } = shop;
@@ -40,6 +41,25 @@ test("transactions inside a test's own are savepoints, and the engine gets the r
   assert.throws(() => server.attach(client, { inside: { orders } }), /no pool/);
   await server.stop();
   await write(n, ignore);
+  await assertRows(n, [n], []);
+});
+
+test("a pool that is passed to a block cannot commit past a test's transaction", async (test) => {
+  const { server, client, orders, outer } = await begun(test, { alias: url("orders") });
+  const [n, other, refusal] = [nextNumber(), shop.client(), /orders is inside a test's transaction/];
+  const write = (t, name = "orders", database = orders) => t.at(name, database, (db) => db.query(insert(n)));
+  server.attach(other);
+  for (const work of [write, (t) => write(t, "alias"), (t) => write(t, "orders", outer), (t) => write(t).catch(ignore)]) {
+    for (const one of [client, other]) await assert.rejects(one.transact(work), mistake(refusal));
+  }
+  await assert.rejects(write(client.join(await client.transact((t) => t.id))), mistake(refusal));
+  const saga = client.saga("passed").step("write", (step) => write(step));
+  server.work(saga);
+  assert.match((await shop.described(await saga.start(1), ({ error }) => error)).error, refusal);
+  await server.stop();
+  await outer.query("rollback");
+  await assertRows(n, []);
+  await client.transact(write);
   await assertRows(n, [n], []);
 });
 

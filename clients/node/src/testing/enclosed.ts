@@ -13,6 +13,7 @@ import { nativeDriver } from "../drivers/native";
 import { shapeOf } from "../drivers/shapes";
 import { knownSources } from "../drivers/sources";
 import { isPostgres } from "../sagas/side";
+import type { PassedBlock } from "../transaction/state";
 
 const SAVEPOINT = "SAVEPOINT triumvir_test";
 const [UNDO, KEEP] = [`ROLLBACK TO ${SAVEPOINT}`, `RELEASE ${SAVEPOINT}`];
@@ -38,6 +39,20 @@ export function enclosed(name: string, database: Native, connection: object): ob
   const enclose = (base: BranchClass) => asSavepoint(base, received);
   knownSources.set(driver, { driver, origin: given.core, lender: { ...lender, isSingle: true }, enclose });
   return driver;
+}
+
+/** Refuses a block whose argument would take its work past the test's transaction at one of the databases `inside`. */
+export function refusingAt(inside: ReadonlyMap<string, object>, usual: PassedBlock): PassedBlock {
+  return async (state, participant, database, ...rest) => {
+    for (const [name, registered] of inside) {
+      if (name !== participant && registered !== database) continue;
+      throw state.refuse(
+        `${name} is inside a test's transaction, but a pool or a connection that is passed to \`at\` would really ` +
+          `commit. Use the registered database, as in \`at("${name}", work)\`, or test without \`inside\``,
+      );
+    }
+    return usual(state, participant, database, ...rest);
+  };
 }
 
 /** `received` takes the place of the table of `once`, whose rows count only after a commit. */

@@ -12,7 +12,7 @@ import type { Saga } from "../saga";
 import type { Kind } from "../sagas/context";
 import { type Runner, substitute } from "../transaction/runner";
 import { flagsFor, hideToken } from "./cluster";
-import { enclosed } from "./enclosed";
+import { enclosed, refusingAt } from "./enclosed";
 
 // A test that waits in a debugger keeps its steps.
 const LEASE = 300_000;
@@ -35,7 +35,9 @@ export class TestServer {
   /** Aborts with the error of a worker that the server does not accept. */
   private readonly failure = new AbortController();
   /** What the attached clients get back at the end. */
-  private readonly attached = new Map<Runner, Pick<Runner, "own" | "registry">>();
+  private readonly attached = new Map<Runner, Pick<Runner, "own" | "registry" | "passedBlock">>();
+  /** The registered databases that are inside a test's transaction, by their names. */
+  private readonly inside = new Map<string, object>();
   private stopped?: Promise<void>;
 
   private constructor(
@@ -70,12 +72,15 @@ export class TestServer {
     checkOptions(options, "inside");
     this.stopping.signal.throwIfAborted();
     if (substitute.cluster) throw new Error("the fake replaces every cluster: stop it before you use a `TestServer`");
-    const usual = this.attached.get(runner) ?? { own: runner.own, registry: runner.registry };
+    const { own, registry, passedBlock } = runner;
+    const usual = this.attached.get(runner) ?? { own, registry, passedBlock };
     if (usual.own instanceof TestCluster) throw new Error("the client is attached to another `TestServer`: stop that first");
     if (runner.own === usual.own) runner.own = new TestCluster(this.replicas, this.stopping.signal, usual.own);
     this.attached.set(runner, usual);
+    runner.passedBlock = refusingAt(this.inside, usual.passedBlock);
     for (const [name, connection] of Object.entries(options.inside ?? {})) {
       runner.registry = { ...runner.registry, [name]: enclosed(name, usual.registry[name], connection) };
+      this.inside.set(name, usual.registry[name]);
     }
   }
 

@@ -38,7 +38,7 @@ export class Runner {
     /** It has the client's logger, also while the fake is in use. */
     public own: Cluster,
     public registry: Registry,
-    readonly passedBlock: PassedBlock,
+    public passedBlock: PassedBlock,
     private readonly retryOn?: (error: unknown) => boolean,
   ) {}
 
