@@ -6,7 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { Later, Refused } from "triumvir";
 import { declareCalls } from "./paths/calls.mjs";
 import { declareCourses } from "./paths/courses.mjs";
-import { enter, HOUR, kind, queued, results } from "./paths/world.mjs";
+import { awaitHeartbeats, enter, HOUR, kind, queued, results } from "./paths/world.mjs";
 import * as shop from "./shop.mjs";
 
 const { described, ending, gate, ignore, raise, until, workersStopped, working } = shop;
@@ -155,4 +155,24 @@ describe("paths behind a gateway", { concurrency: true }, () => {
     assert.deepEqual([...new Set(sent)], ["first", "next"]);
     await stop();
   });
+});
+
+test("the last progress survives a late copy of the first heartbeat", async (test) => {
+  awaitHeartbeats(test);
+  let first;
+  const own = await shop.behindGateway(test, (last, forward) => {
+    if (last !== "heartbeat") return forward();
+    first ??= forward;
+    // The attempt waits for this answer, so the copy arrives after the last heartbeat and before the abort.
+    return forward().finally(first);
+  });
+  async function beat({ failures, progress, heartbeat }) {
+    if (failures) return progress;
+    // The second one is dropped, because the first one is on its way.
+    await Promise.all([heartbeat("first"), heartbeat("last")]);
+    raise();
+  }
+  const stop = working(test, kind("copied", {}, own).call("beat", beat));
+  assert.equal((await results(kind("copied").start(1))).beat, "last");
+  await stop();
 });

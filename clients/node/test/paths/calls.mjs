@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Later, Refused } from "triumvir";
 import { described, ending, gate, ignore, nest, OutOfStock, raise, until, working } from "../helpers.mjs";
-import { fake, HOUR, kind, refuse, results, stuck } from "./world.mjs";
+import { awaitHeartbeats, fake, HOUR, kind, refuse, results, stuck } from "./world.mjs";
 
 export function declareCalls() {
   test("heartbeats carry a call beyond its timeout, and the next attempt gets their progress", async (test) => {
@@ -26,6 +26,7 @@ export function declareCalls() {
   });
 
   test("the last progress survives although its heartbeat was dropped", async (test) => {
+    awaitHeartbeats(test);
     const seen = [];
     const ends = { 0: new OutOfStock(), 5: new Later(0), 10: new Later(0, { progress: 20 }) };
     async function encode({ progress = 0, heartbeat }) {

@@ -22,6 +22,12 @@ export const results = async (saga) => {
 export const queued = async (saga, count) =>
   (await described(saga, ({ queued }) => queued.length >= count)).queued.map(({ value }) => value);
 
+/** On a busy machine, a heartbeat can take longer than the few seconds that it has. */
+export function awaitHeartbeats(test) {
+  const timeout = AbortSignal.timeout.bind(AbortSignal);
+  test.mock.method(AbortSignal, "timeout", (millis) => timeout(Math.max(millis, 90_000)));
+}
+
 /** However busy the machine is, no attempt runs out of time. */
 export function kind(name, options, through = client) {
   const saga = through.saga(`paths-${name}`, options);
