@@ -13,7 +13,7 @@ export npm_config_audit=false npm_config_fund=false npm_config_prefer_offline=tr
 copy=$work/repository/clients/node
 mkdir -p "$copy"
 cd "$package"
-cp -R src ./*.json README.md ../../LICENSE "$copy"
+cp -R src ./*.json .npmrc README.md ../../LICENSE "$copy"
 cd "$work/repository"
 git init --quiet
 git add .
