@@ -123,12 +123,12 @@ public record TriumvirProperties(
             @DefaultValue("30m") Duration maxLifetime,
             String initSql,
             @DefaultValue("0s") Duration leakTimeout,
-            @DefaultValue("5s") Duration lockTimeout) {
+            @DefaultValue("0s") Duration lockTimeout) {
         /** Binds the properties. */
         @ConstructorBinding
         public Pool {}
 
-        /** A pool with the default lock timeout. */
+        /** A pool without a lock timeout. */
         public Pool(
                 int maxSize,
                 int minSize,
@@ -136,7 +136,7 @@ public record TriumvirProperties(
                 Duration maxLifetime,
                 String initSql,
                 Duration leakTimeout) {
-            this(maxSize, minSize, acquisitionTimeout, maxLifetime, initSql, leakTimeout, Duration.ofSeconds(5));
+            this(maxSize, minSize, acquisitionTimeout, maxLifetime, initSql, leakTimeout, Duration.ZERO);
         }
 
         /** A pool without init SQL and leak detection. */

@@ -1,11 +1,13 @@
 package dev.triumvir.spring;
 
+import dev.triumvir.spring.internal.pools.Deadlocks;
 import dev.triumvir.spring.internal.pools.Turns;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.TriumvirException;
 import jakarta.transaction.Status;
 import jakarta.transaction.SystemException;
+import java.util.function.Consumer;
 import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.UnexpectedRollbackException;
@@ -23,7 +25,7 @@ class TriumvirTransactionManager extends JtaTransactionManager {
 
     @Override
     protected void doBegin(Object transaction, TransactionDefinition definition) {
-        Turns.beforeBegin(transaction, determineTimeout(definition));
+        Turns.beforeBegin(transaction);
         try {
             super.doBegin(transaction, definition);
         } catch (RuntimeException | Error e) {
@@ -34,12 +36,17 @@ class TriumvirTransactionManager extends JtaTransactionManager {
 
     @Override
     protected void doCommit(DefaultTransactionStatus status) {
+        Consumer<Exception> explainTimeout = Deadlocks.beforeCommit();
         try {
             super.doCommit(status);
             Turns.afterEnd(status.getTransaction(), true);
         } catch (HeuristicCompletionException e) {
             throw new UnknownOutcomeException(reason(e, Outcome.UNKNOWN));
         } catch (UnexpectedRollbackException e) {
+            if (TriumvirException.find(e).isEmpty()) {
+                explainTimeout.accept(e);
+                throw e;
+            }
             TriumvirException reason = reason(e, Outcome.ROLLED_BACK);
             throw new UnexpectedRollbackException(reason.getMessage(), reason);
         }

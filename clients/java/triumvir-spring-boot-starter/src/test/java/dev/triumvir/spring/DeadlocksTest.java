@@ -1,18 +1,24 @@
 package dev.triumvir.spring;
 
+import static jakarta.transaction.Status.STATUS_ROLLEDBACK;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.PgBouncer;
+import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.TriumvirException;
+import java.sql.Connection;
 import java.util.List;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 
 /** Callers enter two databases in both orders, and retry as an application does. */
@@ -21,15 +27,79 @@ class DeadlocksTest {
 
     private final String table = "accounts" + Servers.nextNumber();
 
-    private static Shop.Builder withDefaultLimit() {
-        return Shop.builder().unset("triumvir.pool.lock-timeout");
+    @Test
+    void withoutALimitALongWaitForALockOrAConnectionCommits() throws Exception {
+        try (Shop shop = Shop.builder().set("triumvir.datasources.stock.max-pool-size", "2").start()) {
+            List<JdbcTemplate> both = List.of(shop.orders, shop.stock);
+            both.forEach(it -> it.execute("create table " + table + " as select 0 as n"));
+            String sql = "update " + table + " set n = n + 1";
+            var entered = new AtomicInteger();
+            // One waits for a lock in each database, and the third for a connection.
+            List<FutureTask<?>> waiters = Stream.of(shop.orders, shop.stock, shop.stock)
+                    .<FutureTask<?>>map(database -> new FutureTask<>(() -> shop.transactions.required(() -> {
+                        shop.orders.execute("select 1");
+                        entered.incrementAndGet();
+                        database.update(sql);
+                    }), null))
+                    .toList();
+
+            shop.transactions.required(() -> {
+                both.forEach(it -> it.update(sql));
+                waiters.forEach(waiter -> new Thread(waiter).start());
+                Await.until("the waiters", () -> entered.get() == waiters.size());
+                shop.orders.execute("select pg_sleep(7)");
+            });
+
+            for (FutureTask<?> waiter : waiters) {
+                waiter.get();
+            }
+            assertThat(both).map(it -> it.queryForObject("select n from " + table, int.class)).containsExactly(2, 3);
+        }
     }
 
     @Test
-    void callersBehindAFullPoolerMakeProgress() throws Exception {
+    void aWaitForAPoolerThatStaysFullEndsAtTheTimeout() throws Exception {
+        try (PgBouncer pooler = PgBouncer.start(Servers.orders(), 1);
+                Shop shop = Shop.builder()
+                        .set("spring.transaction.default-timeout", "3s")
+                        .set("spring.datasource.url", pooler.url("orders"))
+                        .start();
+                Connection holder = shop.orders.getDataSource().getConnection()) {
+            holder.setAutoCommit(false);
+            holder.createStatement().execute("select 1");
+
+            Throwable error = catchThrowable(() -> shop.transactions.required(() -> lockTimeout(shop)));
+
+            assertThat(TriumvirException.find(error).orElseThrow()).hasMessage("the transaction has timed out");
+            // PgBouncer itself would end the wait after two minutes.
+            assertThat(error).rootCause().hasMessageNotContaining("query_wait_timeout");
+            holder.rollback();
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void whateverFailsAfterTheTimeoutIsTransient(boolean hasFurtherStatement) {
+        try (Shop shop = Shop.builder().set("spring.transaction.default-timeout", "2s").start()) {
+            Throwable error = catchThrowable(() -> shop.transactions.required(() -> {
+                lockTimeout(shop);
+                Await.until("the timeout", () -> Narayana.registry().getTransactionStatus() == STATUS_ROLLEDBACK);
+                if (hasFurtherStatement) {
+                    lockTimeout(shop);
+                }
+            }));
+
+            assertThat(TriumvirException.find(error).filter(TriumvirException::isTransient)).isPresent();
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"triumvir.pool.lock-timeout, 5s", "spring.transaction.default-timeout, 0"})
+    void callersBehindAFullPoolerMakeProgress(String timeout, String lockTimeout) throws Exception {
         Servers.orders().create(table);
         try (PgBouncer pooler = PgBouncer.start(Servers.orders(), 3);
-                Shop shop = withDefaultLimit()
+                Shop shop = Shop.builder()
+                        .set(timeout, "5s")
                         .set("spring.datasource.url", pooler.url("orders"))
                         .set("triumvir.datasources.stock.url", pooler.url(table))
                         .set("triumvir.datasources.stock.username", Servers.orders().user())
@@ -38,14 +108,16 @@ class DeadlocksTest {
             for (int round = 0; round < 2; round++) {
                 transfer(shop, 8, 6, "insert into " + table + " values (1)");
             }
-            shop.transactions.required(() -> assertThat(lockTimeout(shop)).isEqualTo("5s"));
+            shop.transactions.required(() -> assertThat(lockTimeout(shop)).isEqualTo(lockTimeout));
             assertThat(lockTimeout(shop)).isEqualTo("0");
         }
     }
 
-    @Test
-    void transfersBetweenTwoRowsAllSucceed() throws Exception {
-        try (Shop shop = withDefaultLimit()
+    @ParameterizedTest
+    @ValueSource(strings = {"triumvir.pool.lock-timeout", "spring.transaction.default-timeout"})
+    void transfersBetweenTwoRowsAllSucceed(String timeout) throws Exception {
+        try (Shop shop = Shop.builder()
+                .set(timeout, "5s")
                 .set("triumvir.datasources.stock.init-sql", "set innodb_lock_wait_timeout = 50")
                 .start()) {
             transfer(shop, 24, 2, "update " + table + " set n = n + 1");

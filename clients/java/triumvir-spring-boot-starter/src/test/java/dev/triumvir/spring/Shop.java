@@ -60,7 +60,6 @@ final class Shop implements AutoCloseable {
                 .set("triumvir.commit-timeout", "3m")
                 .set("triumvir.recovery.delay", "3m")
                 .set("triumvir.pool.acquisition-timeout", "3m")
-                .set("triumvir.pool.lock-timeout", "1h")
                 .set("spring.datasource.url", Servers.orders().url("orders"))
                 .set("spring.datasource.username", Servers.orders().user())
                 .set("triumvir.datasources.stock.url", Servers.stock().url("stock"))

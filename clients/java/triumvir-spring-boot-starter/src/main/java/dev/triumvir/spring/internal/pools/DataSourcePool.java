@@ -29,7 +29,7 @@ public final class DataSourcePool implements ResourceNames.Resource {
 
     private static final Log LOG = LogFactory.getLog(DataSourcePool.class);
     private static final String CONNECTION_EXCEPTION = "08";
-    private static final int PING_SECONDS = 5;
+    private static final Duration PING_TIMEOUT = Duration.ofSeconds(5);
     private static final Duration CLOSE_IDLE_AFTER = Duration.ofMinutes(10);
 
     /** Marks what the application gets. It is public so that a proxy of any class loader can have it. */
@@ -121,7 +121,7 @@ public final class DataSourcePool implements ResourceNames.Resource {
             open();
         }
         return method.getName().equals("getConnection") && arguments == null
-                ? deadlocks.connect(name, agroal)
+                ? deadlocks.connect(name, agroal, settings.acquisitionTimeout())
                 : Proxies.forward(agroal, method, arguments);
     }
 
@@ -158,9 +158,10 @@ public final class DataSourcePool implements ResourceNames.Resource {
     private boolean isUsable(Connection connection) {
         try {
             Predicate<Duration> isIdleFor = ((ConnectionWrapper) connection).getHandler()::isIdle;
+            int pingSeconds = (int) Math.ceil(Deadlocks.shorten(PING_TIMEOUT).toNanos() / 1e9);
             boolean isUsable = !connection.isClosed()
                     && (!isIdleFor.test(PING_AFTER)
-                            || pings.succeeds(isIdleFor, () -> connection.isValid(PING_SECONDS)))
+                            || pings.succeeds(isIdleFor, () -> connection.isValid(pingSeconds)))
                     && connection.unwrap(SchemaReset.class).reset();
             if (isUsable) {
                 connection.unwrap(LockTimeout.class).set(deadlocks.limit());

@@ -1,5 +1,6 @@
 package dev.triumvir.spring.internal.pools;
 
+import com.arjuna.ats.arjuna.coordinator.BasicAction;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.Triumvir;
@@ -8,29 +9,66 @@ import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.jdbc.LockTimeout;
+import jakarta.transaction.Status;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLTransientConnectionException;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 
 /**
- * Ends the deadlocks that span two databases, which neither of them can see. It limits a transaction's waits for locks,
- * and for the connections of further databases. An application with one database gets no limits.
+ * Ends the deadlocks that span two databases, which neither of them can see. A transaction's waits end at its timeout.
+ * Those for locks, and for the connections of further databases, end earlier only if the application has set a limit,
+ * because nothing retries for it. An application with one database is left alone.
  */
-final class Deadlocks {
+public final class Deadlocks {
+    /** NOWAIT fails with the code of a lock timeout. Without a limit, a younger transaction has not met a deadlock. */
+    private static final Duration SHORTEST_WAIT = Duration.ofSeconds(1);
+
     /** When this thread must have the connection for which it is waiting. */
     private static final ThreadLocal<Long> DEADLINE = new ThreadLocal<>();
+
+    /** Narayana's registry does not give out the resources of a transaction that has timed out. */
+    private static final Map<BasicAction, Watch> WATCHES = Collections.synchronizedMap(new WeakHashMap<>());
 
     /** The names of the open pools. */
     final Set<String> databases = ConcurrentHashMap.newKeySet();
 
     private final Triumvir triumvir;
     private final Duration limit;
+
+    /** When a transaction first asked for a connection, and how much time it had then. Zero means no timeout. */
+    private record Watch(Deadlocks owner, long start, long millis) {
+        /** Null if this thread's transaction has none, or may have committed. */
+        static Watch current() {
+            return switch (Narayana.registry().getTransactionStatus()) {
+                case Status.STATUS_ACTIVE,
+                        Status.STATUS_MARKED_ROLLBACK,
+                        Status.STATUS_ROLLING_BACK,
+                        Status.STATUS_ROLLEDBACK -> WATCHES.get(BasicAction.Current());
+                default -> null;
+            };
+        }
+
+        /** Narayana counts whole milliseconds, so its timer can be one early. */
+        Duration timeout() {
+            return Duration.ofMillis(millis - 1);
+        }
+
+        void explain(Exception error) {
+            if (millis != 0 && hasPassed(timeout(), start)) {
+                error.addSuppressed(owner.conflict("the transaction has timed out", null));
+            }
+        }
+    }
 
     Deadlocks(Triumvir triumvir, Duration limit) {
         this.triumvir = triumvir;
@@ -49,7 +87,42 @@ final class Deadlocks {
         return timeout.isZero() || left.compareTo(timeout) < 0 ? left : timeout;
     }
 
-    Connection connect(String name, DataSource pool) throws SQLException {
+    /** Returns what takes the error of a commit that has rolled back. A wait can end just before the timeout. */
+    public static Consumer<Exception> beforeCommit() {
+        Watch watch = Watch.current();
+        return watch == null ? error -> {} : watch::explain;
+    }
+
+    private static boolean hasPassed(Duration time, long since) {
+        return System.nanoTime() - since >= time.toNanos();
+    }
+
+    Connection connect(String name, DataSource pool, Duration acquisitionTimeout) throws SQLException {
+        long start = System.nanoTime();
+        if (databases.size() > 1 && Narayana.isActive() && Watch.current() == null) {
+            WATCHES.put(BasicAction.Current(), new Watch(this, start, Narayana.remainingMillis()));
+        }
+        Watch watch = Watch.current();
+        if (watch == null) {
+            return pool.getConnection();
+        }
+        if (watch.millis() != 0) {
+            DEADLINE.set(watch.start() + watch.timeout().toNanos());
+        }
+        try {
+            return connectWithinLimit(name, pool);
+        } catch (SQLException | IllegalStateException e) {
+            if (!acquisitionTimeout.isZero() && hasPassed(acquisitionTimeout, start)) {
+                e.addSuppressed(conflict("the transaction has waited too long for a connection to " + name, null));
+            }
+            watch.explain(e);
+            throw e;
+        } finally {
+            DEADLINE.remove();
+        }
+    }
+
+    private Connection connectWithinLimit(String name, DataSource pool) throws SQLException {
         if (limit().isZero() || Narayana.registry().getResource(pool) != null) {
             return pool.getConnection();
         }
@@ -71,7 +144,9 @@ final class Deadlocks {
     private Connection enterFurther(String name, DataSource pool, Transaction transaction) throws SQLException {
         long deadline = System.nanoTime() + limit.toNanos();
         Timers.Timer timer = Coordinator.of.apply(triumvir).timers.at(deadline, transaction::expireNow);
-        DEADLINE.set(deadline);
+        if (shorten(limit).equals(limit)) {
+            DEADLINE.set(deadline);
+        }
         SQLException failure = null;
         Connection connection = null;
         try {
@@ -80,7 +155,6 @@ final class Deadlocks {
             failure = e;
         } finally {
             timer.cancel();
-            DEADLINE.remove();
         }
         if (System.nanoTime() - deadline >= 0) {
             String why = "no connection to " + name + " within triumvir.pool.lock-timeout (" + limit.toMillis()
@@ -95,13 +169,18 @@ final class Deadlocks {
 
     /** Hears of each error of a pooled connection. Spring does not count a lock timeout as transient. */
     void failed(SQLException error) {
-        if (LockTimeout.hasCaused(error) && !limit().isZero()) {
+        Watch watch = Watch.current();
+        if (watch == null) {
+            return;
+        }
+        if (LockTimeout.hasCaused(error) && (!limit.isZero() || hasPassed(SHORTEST_WAIT, watch.start()))) {
             error.addSuppressed(conflict("a statement has waited too long for a lock", null));
         }
+        watch.explain(error);
     }
 
     private TriumvirException conflict(String why, SQLException cause) {
-        Turns.need(patience -> Coordinator.of.apply(triumvir).cluster.awaitTurn(outsideNames(), patience));
+        Turns.need(() -> Coordinator.of.apply(triumvir).cluster.awaitTurn(outsideNames()));
         return new TriumvirException(why, null, Outcome.ROLLED_BACK, true, cause);
     }
 

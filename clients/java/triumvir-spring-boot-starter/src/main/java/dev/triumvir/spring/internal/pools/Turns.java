@@ -1,7 +1,7 @@
 package dev.triumvir.spring.internal.pools;
 
 import java.time.Duration;
-import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * Keeps the retries after a deadlock from colliding again. The application retries, so the transactions that a thread
@@ -12,13 +12,13 @@ public final class Turns {
     private static final ThreadLocal<Conflict> CONFLICT = new ThreadLocal<>();
     private static final ThreadLocal<Running> OUTERMOST = new ThreadLocal<>();
 
-    private record Conflict(long nanos, Function<Duration, Runnable> awaitTurn) {}
+    private record Conflict(long nanos, Supplier<Runnable> awaitTurn) {}
 
     private record Running(Object transaction, Runnable endTurn) {}
 
     private Turns() {}
 
-    static void need(Function<Duration, Runnable> awaitTurn) {
+    static void need(Supplier<Runnable> awaitTurn) {
         CONFLICT.set(new Conflict(System.nanoTime(), awaitTurn));
     }
 
@@ -28,12 +28,11 @@ public final class Turns {
     }
 
     /** An inner transaction does not wait, because the suspended one holds locks. */
-    public static void beforeBegin(Object transaction, int timeoutSeconds) {
+    public static void beforeBegin(Object transaction) {
         if (OUTERMOST.get() == null) {
             Conflict last = CONFLICT.get();
             boolean isRetry = last != null && System.nanoTime() - last.nanos() < RETRY_WITHIN.toNanos();
-            Duration patience = timeoutSeconds > 0 ? Duration.ofSeconds(timeoutSeconds) : RETRY_WITHIN;
-            OUTERMOST.set(new Running(transaction, isRetry ? last.awaitTurn().apply(patience) : () -> {}));
+            OUTERMOST.set(new Running(transaction, isRetry ? last.awaitTurn().get() : () -> {}));
         }
     }
 

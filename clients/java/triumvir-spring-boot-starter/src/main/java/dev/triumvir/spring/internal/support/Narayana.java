@@ -2,6 +2,7 @@ package dev.triumvir.spring.internal.support;
 
 import com.arjuna.ats.arjuna.common.CoreEnvironmentBean;
 import com.arjuna.ats.arjuna.common.CoreEnvironmentBeanException;
+import com.arjuna.ats.internal.jta.transaction.arjunacore.TransactionImple;
 import com.arjuna.ats.jta.common.JTAEnvironmentBean;
 import com.arjuna.common.internal.util.propertyservice.BeanPopulator;
 import dev.triumvir.xa.internal.narayana.Logless;
@@ -41,6 +42,12 @@ public final class Narayana {
     public static boolean isActive() {
         int status = registry().getTransactionStatus();
         return status == Status.STATUS_ACTIVE || status == Status.STATUS_MARKED_ROLLBACK;
+    }
+
+    /** What is left of the timeout of this thread's transaction. Zero means that none is known. */
+    public static long remainingMillis() {
+        TransactionImple transaction = TransactionImple.getTransaction();
+        return transaction == null ? 0 : transaction.getRemainingTimeoutMills();
     }
 
     public static boolean enlist(XAResource resource) throws RollbackException, SystemException {

@@ -24,7 +24,7 @@ public final class Cluster {
     public static final int IDS_MAX = 1000;
 
     private static final String EXPIRED = "TV0004";
-    private static final long TURN_WAIT_MILLIS_MAX = 20_000;
+    private static final long TURN_WAIT_MILLIS = 20_000;
     private static final long SILENCE_POLL_MILLIS = 20;
 
     /**
@@ -235,13 +235,12 @@ public final class Cluster {
     }
 
     /** Waits for a turn at these databases, and returns what ends it. A turn is only advice, so no answer matters. */
-    public Runnable awaitTurn(Collection<String> databases, Duration patience) {
+    public Runnable awaitTurn(Collection<String> databases) {
         String path = "/v1/turns/" + UUID.randomUUID();
-        long millis = Math.min(patience.toMillis(), TURN_WAIT_MILLIS_MAX);
-        Map<String, Object> body = Map.of("participants", databases, "wait_millis", millis);
+        Map<String, Object> body = Map.of("participants", databases, "wait_millis", TURN_WAIT_MILLIS);
         var begin = new Exchange(replicas, "PUT", path, body, null, null);
         var end = new Exchange(replicas, "DELETE", path, null, null, null);
-        Log.quietly(() -> begin.offer(settings.commitTimeout(), millis));
+        Log.quietly(() -> begin.offer(settings.commitTimeout(), TURN_WAIT_MILLIS));
         return () -> Log.quietly(() -> end.offer(settings.commitTimeout(), 0));
     }
 
