@@ -39,7 +39,10 @@ pub(super) async fn program(name: &str) -> anyhow::Result<PathBuf> {
 /// Proves: docs/use/contract.md holds with each driver, and so does the rest of docs/use/rust.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_crate_with_postgres() -> anyhow::Result<()> {
-    let mut tests = cargo("test", &["--", "--skip=mysql", "--test-threads=4"])?;
+    let mut tests = cargo(
+        "test",
+        &["--", "--skip=mysql", "--skip=standby::", "--test-threads=4"],
+    )?;
     // `#[sqlx::test]` keeps the list of its databases there.
     tests.env("DATABASE_URL", "postgres:///orders");
     with_postgres(tests).await
@@ -48,7 +51,7 @@ async fn the_crate_with_postgres() -> anyhow::Result<()> {
 /// Proves: a local step is not reported while the synchronous standby server may lack it.
 #[tokio::test(flavor = "multi_thread")]
 async fn local_steps_with_a_standby_server() -> anyhow::Result<()> {
-    let only = |name| cargo("test", &["--test=servers", "--", "--ignored", name]);
+    let only = |name| cargo("test", &["--test=servers", "--", name]);
     with_postgres(only("standby::postgres")?).await?;
     with_mysql_options(only("standby::mysql")?, &["--log-bin=binlog"]).await
 }
@@ -57,7 +60,13 @@ async fn local_steps_with_a_standby_server() -> anyhow::Result<()> {
 async fn the_crate_with_mysql() -> anyhow::Result<()> {
     with_mysql(cargo(
         "test",
-        &["--test=servers", "--", "mysql", "--test-threads=4"],
+        &[
+            "--test=servers",
+            "--",
+            "mysql",
+            "--skip=standby::",
+            "--test-threads=4",
+        ],
     )?)
     .await
 }

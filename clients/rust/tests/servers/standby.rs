@@ -1,4 +1,5 @@
-//! A local step is not reported while the standby server may lack it.
+//! A local step is not reported while the standby server may lack it. Each test needs a server of its own, and MariaDB
+//! needs a binary log.
 
 use std::time::Duration;
 
@@ -54,7 +55,6 @@ async fn fails_while_the_server_waits<L: Library>(
 }
 
 #[tokio::test]
-#[ignore = "it needs a server of its own"]
 async fn postgres_commits_no_local_step() -> Result<()> {
     let names = [
         "alter system set synchronous_standby_names = absent",
@@ -67,7 +67,6 @@ async fn postgres_commits_no_local_step() -> Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "it needs a MariaDB of its own, with a binary log"]
 async fn mysql_notices_a_cancelled_wait() -> Result<()> {
     let semi_sync = [
         "set global rpl_semi_sync_master_timeout = 600000, global rpl_semi_sync_master_enabled = on",
