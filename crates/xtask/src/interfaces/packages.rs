@@ -142,7 +142,7 @@ pub(super) fn java(earlier: &Path) -> anyhow::Result<()> {
         .arg(build_jars(&today)?)
         .args([
             "--exclude",
-            "dev.triumvir.junit.internal;dev.triumvir.xa.internal",
+            "dev.triumvir.junit.internal;dev.triumvir.spring.internal;dev.triumvir.xa.internal",
         ])
         .args(["--only-incompatible", "--ignore-missing-classes"])
         .arg("--error-on-binary-incompatibility")
