@@ -131,7 +131,7 @@ impl Advance<'_> {
         self
     }
 
-    /// Fails after so much real time. The default is 30 seconds, and the maximum ten minutes.
+    /// Fails after so much real time without progress. The default is 30 seconds, and the maximum ten minutes.
     pub fn wait(mut self, time: Duration) -> Self {
         // Zero would mean the default.
         self.request.wait_millis = millis(time).max(1);

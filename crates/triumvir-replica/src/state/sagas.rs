@@ -1,6 +1,7 @@
 //! The requests to the owner task about sagas. Only the leader answers them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -89,7 +90,9 @@ pub(crate) struct ClockCall {
     pub(crate) left: u64,
     /// The kinds for whose steps the clock waits, unless it waits for all.
     pub(crate) kinds: Option<Vec<Arc<str>>>,
-    pub(crate) until: Instant,
+    /// The call fails after so much real time without progress.
+    pub(crate) wait: Duration,
+    pub(crate) progressed: Instant,
     /// The time of the sagas afterwards.
     pub(crate) reply: Answer<u64>,
 }

@@ -48,7 +48,8 @@ impl Service {
             SagaCall::AdvanceClock(ClockCall {
                 left: request.advance_millis,
                 kinds: request.only_kinds.then_some(kinds),
-                until: Instant::now() + wait,
+                wait,
+                progressed: Instant::now(),
                 reply,
             })
         };

@@ -32,9 +32,14 @@ impl Sagas {
                     return drop(call.reply.send(Ok(cx.clock.saga_millis())));
                 }
                 call.left -= time;
+                // To skip the pauses of a step that keeps failing is no progress.
+                if table.kinds().values().all(|kind| kind.failing == 0) {
+                    call.progressed = Instant::now();
+                }
                 self.tick(cx);
             }
-        } else if call.until <= Instant::now() && (busy.is_some() || call.kinds.is_some()) {
+        } else if call.wait <= call.progressed.elapsed() && (busy.is_some() || call.kinds.is_some())
+        {
             return drop(call.reply.send(Err(too_late(table, busy, call.left))));
         }
         self.clock_calls.push_front(call);
