@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use triumvir_protocol::{ClusterId, Decisions, LogMark};
+use triumvir_protocol::{Decisions, LogMark};
 use triumvir_wire::v1;
 
 /// A copy announces itself every three seconds. After this time without that, only peers still get its address.
@@ -119,14 +119,17 @@ impl Copies {
         })
     }
 
-    /// A name whose copies have found the journal of another cluster than `own`, which is `None` before it has an id.
-    pub(crate) fn foreign(&self, own: Option<ClusterId>, now: Instant) -> Option<&str> {
+    /// A name whose copies have found the journal of another cluster, and that has not registered with this one since.
+    pub(crate) fn foreign(&self, decisions: &Decisions, now: Instant) -> Option<&str> {
+        let own = decisions.cluster();
         let is_foreign = |copy: &&v1::AnnounceRequest| {
             let mark = copy.mark.as_ref().map(LogMark::try_from);
             !copy.trouble.is_empty() && matches!(mark, Some(Ok(mark)) if Some(mark.cluster) != own)
         };
         let mut names = self.0.keys().map(String::as_str);
-        names.find(|name| self.said(name, now).iter().any(is_foreign))
+        names.find(|name| {
+            decisions.participant(name).is_none() && self.said(name, now).iter().any(is_foreign)
+        })
     }
 
     /// The copies of `name` that are not silent.

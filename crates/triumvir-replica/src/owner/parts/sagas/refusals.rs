@@ -30,10 +30,7 @@ pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), ApiError> {
     {
         return Ok(());
     }
-    let foreign = cx
-        .sessions
-        .copies
-        .foreign(decisions.cluster(), Instant::now());
+    let foreign = cx.sessions.copies.foreign(decisions, Instant::now());
     foreign.map_or(Ok(()), |name| {
         let detail = format!(
             "this cluster is empty, and the database {name} has the journal of another one. If the replicas have lost \
