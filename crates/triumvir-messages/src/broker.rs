@@ -6,6 +6,8 @@ use std::fmt::{Debug, Display};
 use std::future::ready;
 use std::path::Path;
 
+use triumvir_wire::released::LOGIN_REFUSED;
+
 /// A message broker. It does not connect before [`Broker::connect`] is called.
 pub trait Broker: Debug + Send + Sync + 'static {
     /// The kind of participant, such as `nats`.
@@ -153,20 +155,12 @@ pub enum BrokerError {
     Lost(String),
 }
 
-/// How the reason of a [refused login](BrokerError::login) begins.
-const LOGIN_REFUSED: &str = "the broker refuses the user or the password";
-
 impl BrokerError {
     /// The broker has refused a login with these `words`. Only an operator can change that, so clients are not told to retry.
     #[must_use]
     pub fn login(words: impl Display) -> Self {
         Self::Lost(format!("{LOGIN_REFUSED}: {words}"))
     }
-}
-
-/// Whether a reason contains that of [`BrokerError::login`].
-pub(crate) fn is_about_login(why: &str) -> bool {
-    why.contains(LOGIN_REFUSED)
 }
 
 /// Reads a file that contains the user for the broker.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use triumvir_participant::Finding;
 use triumvir_participant::certificate::with_remedy;
+use triumvir_wire::released::says_login_refused;
 
-use crate::broker::is_about_login;
 use crate::records::{Broker, Connection as _};
 use crate::shared::{Link, Shared};
 
@@ -65,7 +65,7 @@ impl<B: Broker> Shared<B> {
 }
 
 fn broker_down(cause: &str) -> Finding {
-    let remedy = match is_about_login(cause) {
+    let remedy = match says_login_refused(cause) {
         true => CORRECT_LOGIN,
         false => "repair the broker, or the network to it. The messages then follow by themselves",
     };

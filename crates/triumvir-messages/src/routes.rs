@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use triumvir_participant::Refusal;
+use triumvir_wire::released::says_login_refused;
 
 use crate::BrokerError;
-use crate::broker::is_about_login;
 use crate::findings::CORRECT_LOGIN;
 use crate::records::{Broker, Connection as _, Limits, Record, Route};
 use crate::shared::Shared;
@@ -184,7 +184,7 @@ impl<B: Broker> Shared<B> {
                 self.routes.trust::<B>(message);
                 Ok(())
             }
-            Err(BrokerError::Lost(why)) if is_about_login(&why) => Err(Refusal::new(
+            Err(BrokerError::Lost(why)) if says_login_refused(&why) => Err(Refusal::new(
                 "login-refused",
                 format!(
                     "the broker cannot be asked whether {to:?} exists: {why}. An operator must {CORRECT_LOGIN}"

@@ -64,9 +64,38 @@ pub fn copy_fault(copy: &v1::CopyTrouble) -> v1::CopyFault {
     }
 }
 
+/// How a broker's adapter begins the text of a refused login. Its released type of error has only that text.
+pub const LOGIN_REFUSED: &str = "the broker refuses the user or the password";
+
+/// Whether the text of that type means a refused login.
+#[must_use]
+pub fn says_login_refused(why: &str) -> bool {
+    why.contains(LOGIN_REFUSED)
+}
+
+/// The beginning of an audited action on a saga, up to its kind. The released format of the audit log has only the text.
+#[must_use]
+pub fn before_saga_key(action: &str) -> Option<&str> {
+    let (head, _) = action.split_once('/')?;
+    head.contains(" saga ").then_some(head)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_texts_of_logins_and_of_the_audit_log_are_read_as_released() {
+        assert!(says_login_refused(
+            "the broker refuses the user or the password: NOAUTH"
+        ));
+        assert!(!says_login_refused("connection refused"));
+        assert_eq!(
+            before_saga_key("cancel saga order/ada: a/b"),
+            Some("cancel saga order")
+        );
+        assert_eq!(before_saga_key("back up to /var"), None);
+    }
 
     #[test]
     fn the_number_of_a_refused_message_is_read_and_written_as_released() {

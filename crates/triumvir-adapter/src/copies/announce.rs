@@ -33,6 +33,8 @@ const LEADERLESS_AFTER: Duration = Duration::from_millis(2500);
 pub(super) struct Notes {
     /// The kind of the state, if that is a trouble.
     pub(super) fault: CopyFault,
+    /// Whether only an adapter with a data directory is in the way. That is no fault.
+    pub(super) waits_for_directory: bool,
     pub(super) ailment: Option<Ailment>,
     /// These four are from the last look at the database.
     pub(super) server: String,
@@ -263,7 +265,7 @@ impl<S: JournalServer> Copy<S> {
             name: config.name.clone(),
             address: self.address(),
             holds,
-            waits: state.waits_for_directory(),
+            waits: notes.waits_for_directory,
             trouble: match state {
                 State::Starting => "the first connection is being opened".to_owned(),
                 State::Trouble(why) | State::Problem(why) | State::Refused(why) => why.clone(),

@@ -49,13 +49,6 @@ const DIRECTORY: &str =
 const DETACHED: &str =
     "an operator has detached it from its database until the participant is resumed";
 
-impl State {
-    /// Whether only an adapter with a data directory is in the way. That is no fault.
-    pub(super) fn waits_for_directory(&self) -> bool {
-        matches!(self, Self::Trouble(why) if why == DIRECTORY)
-    }
-}
-
 /// One copy.
 pub(super) struct Copy<S: JournalServer> {
     pub(super) settings: Settings,
@@ -261,7 +254,11 @@ impl<S: JournalServer> Copy<S> {
             (tried, is_ending) = (Instant::now(), lock == Lock::Ending);
             match lock {
                 Lock::Taken => return Ok(is_witness),
-                Lock::Directory => self.set(State::Trouble(DIRECTORY.to_owned())),
+                Lock::Directory => self.publish(
+                    CopyFault::Unspecified,
+                    true,
+                    State::Trouble(DIRECTORY.to_owned()),
+                ),
                 Lock::Copy => self.stand_by(signs, *held.get_or_insert(tried)),
                 Lock::Ending => tracing::debug!("ending the session of a holder that is silent"),
             }
@@ -301,12 +298,18 @@ impl<S: JournalServer> Copy<S> {
 
     /// Like [`set`](Self::set), for a state with this `fault`.
     fn fail(&self, fault: CopyFault, state: State) {
-        self.notes
-            .send_if_modified(|notes| std::mem::replace(&mut notes.fault, fault) != fault);
+        self.publish(fault, false, state);
+    }
+
+    fn publish(&self, fault: CopyFault, waits_for_directory: bool, state: State) {
+        self.notes.send_if_modified(|notes| {
+            notes.waits_for_directory = waits_for_directory;
+            std::mem::replace(&mut notes.fault, fault) != fault
+        });
         // Also if the state stays the same: a refused term has set them, too.
         let holds = matches!(state, State::Holder { .. });
         metrics::gauge!("triumvir_adapter_holder").set(u8::from(holds));
-        let is_meant = state.waits_for_directory() || fault == CopyFault::Detached;
+        let is_meant = waits_for_directory || fault == CopyFault::Detached;
         let is_up = holds || state == State::Standby || is_meant;
         metrics::gauge!("triumvir_adapter_up").set(u8::from(is_up));
         if *self.state.borrow() == state {
