@@ -17,19 +17,27 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Returns when no earlier turn has one of the `participants`, or after `wait`.
+    /// Returns when no earlier turn has one of the `participants`, and after `wait` at the latest.
     #[doc(hidden)]
-    pub async fn take_turn(&self, turn: u128, participants: Vec<String>, wait: Duration) {
+    pub async fn take_turn(
+        &self,
+        turn: u128,
+        participants: Vec<String>,
+        blocked: Option<v1::BlockedAttempt>,
+        wait: Duration,
+    ) -> Option<v1::TakeTurnResponse> {
         let wait = wait.min(WAIT_MAX);
         let request = v1::TakeTurnRequest {
             turn: turn.to_be_bytes().to_vec().into(),
             participants,
             wait_millis: wait.as_millis().try_into().unwrap_or_default(),
+            blocked,
         };
         let mut stub = BranchesClient::new(self.replicas().current().channel.clone());
         let time = wait + ANSWER_MAX;
         let answer = timeout(time, stub.take_turn(timed(request, time))).await;
         tracing::debug!(?answer, "the wait for a turn is over");
+        Some(answer.ok()?.ok()?.into_inner())
     }
 
     /// Lets the next turn begin.

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::Instant;
 use triumvir_client::{
     ApiError, Code, Failure, SagaDescription, SagaPlan, SagaStep, StepAttempt, StepError,
 };
@@ -242,13 +243,34 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
                 ));
             }
         };
-        let step = step?;
-        let attempt = Attempt::of_step(
-            self.triumvir.cluster.clone(),
-            claimed.txn(),
-            claimed.number(),
+        self.transact(claimed, step?, work).await
+    }
+
+    async fn transact(
+        &self,
+        claimed: &StepAttempt,
+        step: Step<I>,
+        work: &Work<'a, I>,
+    ) -> Result<Value, Error> {
+        let (cluster, name) = (
+            &self.triumvir.cluster,
+            format!("{}/{}", self.kind, claimed.step),
         );
-        let (result, done) = attempt.run(|tx| work(tx, step)).await?;
+        let (blocked, mut turn) = (cluster.take_report(&name), None);
+        if blocked.is_some() || cluster.is_jammed(&name) {
+            turn = cluster
+                .take_turn(&name, blocked, Instant::now() + claimed.timeout / 2)
+                .await;
+        }
+        let attempt = Attempt::of_step(cluster.clone(), claimed.txn(), claimed.number());
+        let (result, done) = attempt
+            .run(|tx| work(tx, step))
+            .await
+            .inspect_err(|error| {
+                if let Some(blocked) = attempt.blocked(error, turn.take()) {
+                    cluster.leave_report(name, blocked);
+                }
+            })?;
         let result = result.ok_or(Error::AlreadyDone)?.unwrap_or_default();
         let (prepared, ended) = done.prepare().await;
         // The worker commits or aborts at these participants.

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex};
 use futures::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 use triumvir_client::{Part, SagaSignal, TxnId};
+use triumvir_wire::v1::BlockedAttempt;
 
 use super::Tx;
 use super::commit::Done;
 use crate::branch::Branch;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Turn};
 use crate::driver::{Cause, Classify};
 use crate::{Error, lock};
 
@@ -36,6 +37,8 @@ pub(crate) struct Attempt {
 #[derive(Default)]
 pub(super) struct Used {
     pub(super) participants: BTreeSet<String>,
+    /// The databases, with the one that was used last at the end.
+    pub(super) entered: Vec<Arc<str>>,
     pub(super) drivers: Vec<Classify>,
     /// Whether a database could not be entered for lack of a connection.
     pub(super) lacks_connection: bool,
@@ -175,8 +178,20 @@ impl Attempt {
             .is_some_and(|it| it.is_transient(self.began.elapsed()))
     }
 
+    /// Ends the `turn` of an attempt that has failed, and returns what the cluster should hear of it.
+    pub(crate) fn blocked(&self, error: &Error, turn: Option<Turn>) -> Option<BlockedAttempt> {
+        self.was_blocked(error).then(|| BlockedAttempt {
+            entered: lock(&self.used)
+                .entered
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            in_turn: turn.is_some_and(|turn| turn.is_granted),
+        })
+    }
+
     /// Whether it has waited in vain for a lock or a connection, which another transaction may hold.
-    pub(super) fn was_blocked(&self, error: &Error) -> bool {
+    fn was_blocked(&self, error: &Error) -> bool {
         if let Error::Work(own) = error
             && let Some(wrapped) = own.chain().find_map(|it| it.downcast_ref())
         {
@@ -198,6 +213,13 @@ impl Attempt {
         drivers
             .into_iter()
             .find_map(|classify| Cause::of(error, classify))
+    }
+}
+
+impl Used {
+    pub(super) fn enter(&mut self, database: &Arc<str>) {
+        self.entered.retain(|other| other != database);
+        self.entered.push(database.clone());
     }
 }
 

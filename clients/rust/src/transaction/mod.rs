@@ -3,7 +3,6 @@
 mod attempt;
 mod commit;
 mod connection;
-mod turn;
 mod tx;
 
 use std::fmt;
@@ -16,7 +15,6 @@ use triumvir_client::{Client, Code, Results};
 pub(crate) use self::attempt::Attempt;
 pub(crate) use self::commit::{Done, call_hooks};
 pub use self::connection::Connection;
-use self::turn::Turn;
 pub use self::tx::Tx;
 use crate::cluster::Cluster;
 use crate::{Builder, Error};
@@ -103,8 +101,12 @@ impl Triumvir {
             next: PAUSE_MIN,
             until: Instant::now() + self.cluster.patience,
         };
-        let mut attempt = Attempt::first(self.cluster.clone(), self.cluster.new_id().await?);
+        let name = std::any::type_name_of_val(&work);
         let (mut was_blocked, mut turn) = (false, None);
+        if self.cluster.is_jammed(name) {
+            turn = self.cluster.take_turn(name, None, pauses.until).await;
+        }
+        let mut attempt = Attempt::first(self.cluster.clone(), self.cluster.new_id().await?);
         loop {
             let committed = async {
                 let (value, done) = attempt.run(&mut work).await?;
@@ -115,12 +117,12 @@ impl Triumvir {
                 Err(error) if self.may_retry(&attempt, &error) => error,
                 ended => return ended,
             };
-            drop(turn.take());
-            was_blocked |= attempt.was_blocked(&error);
+            let blocked = attempt.blocked(&error, turn.take());
+            was_blocked |= blocked.is_some();
             tracing::info!(txn = %attempt.id, %error, "an attempt has failed with a transient error");
             self.wait_after(&attempt, error, &mut pauses).await?;
-            if was_blocked {
-                turn = Turn::take(&self.cluster, pauses.until).await;
+            if was_blocked || self.cluster.is_jammed(name) {
+                turn = self.cluster.take_turn(name, blocked, pauses.until).await;
             }
             attempt = attempt.next(self.cluster.new_id().await?);
         }

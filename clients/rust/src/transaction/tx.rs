@@ -292,6 +292,7 @@ impl Tx<'_> {
 
     fn slot<D>(&self, database: &Database<D>) -> Result<OwnedMutexGuard<Option<Branch>>, Error> {
         let name = &database.name;
+        lock(&self.attempt.used).enter(name);
         take(
             name,
             self.change(|open| open.slots.entry(name.clone()).or_default().clone())?,

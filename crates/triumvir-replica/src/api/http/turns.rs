@@ -22,6 +22,14 @@ use super::transactions::Api;
 struct Turn {
     participants: Vec<String>,
     wait_millis: Option<u64>,
+    blocked: Option<Fields<Blocked>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Blocked {
+    entered: Vec<String>,
+    in_turn: bool,
 }
 
 pub(super) async fn take(
@@ -40,11 +48,14 @@ pub(super) async fn take(
         turn: turn(&id)?,
         participants: asked.participants,
         wait_millis,
+        blocked: asked
+            .blocked
+            .map(|Fields(Blocked { entered, in_turn })| v1::BlockedAttempt { entered, in_turn }),
     };
-    let granted = api.service.take_turn(call, request).await?.granted;
+    let turn = api.service.take_turn(call, request).await?;
     Ok(Json(
         StatusCode::OK,
-        json!({"granted": granted, "leader": api.leads()}),
+        json!({"granted": turn.granted, "queued": turn.queued, "jammed_millis": turn.jammed_millis, "leader": api.leads()}),
     ))
 }
 

@@ -10,7 +10,7 @@ use super::Service;
 use super::forward::{Call, Leader};
 use super::sagas::{end_of_wait, millis_until};
 
-/// A queue can be slow without any deadlock, so nobody waits in it for longer.
+/// The longest wait of one request.
 const WAIT_MILLIS_MAX: u64 = 20_000;
 const NAMES_MAX: usize = 1024;
 const NAME_BYTES_MAX: usize = 64;
@@ -36,10 +36,17 @@ impl Service {
                 .is_none_or(|caller| caller.check_use(name).is_ok())
         };
         let names: BTreeSet<_> = names.iter().filter(may_use).cloned().collect();
+        let mut blocked = request.blocked.clone();
+        if let Some(blocked) = &mut blocked {
+            blocked.entered.retain(|name| names.contains(name));
+        }
         let until = end_of_wait(&call, request.wait_millis.min(WAIT_MILLIS_MAX));
         let local = || async {
-            let granted = self.shared.turns.take(id, names.clone(), until).await;
-            Some(Ok(v1::TakeTurnResponse { granted }))
+            Some(Ok(self
+                .shared
+                .turns
+                .take(id, &names, blocked.as_ref(), until)
+                .await))
         };
         let remote = |leader: Leader| {
             let rest = leader.request(v1::TakeTurnRequest {

@@ -1,5 +1,7 @@
 //! What the cluster has recently said: its time, and the identities of its databases.
 
+mod turns;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,6 +11,8 @@ use tokio::time::Instant;
 use triumvir_client::{ApiError, Client, Code, TxnId, draw_txn};
 use triumvir_wire::{ids, v1};
 
+use self::turns::Contested;
+pub(crate) use self::turns::Turn;
 use crate::driver::Server;
 use crate::{Error, lock};
 
@@ -28,6 +32,7 @@ pub(crate) struct Cluster {
     /// The cluster's time in milliseconds, and when it was read. The clock of this machine may be wrong.
     clock: Mutex<Option<(u64, Instant)>>,
     identities: Mutex<HashMap<String, (Arc<Identity>, Instant)>>,
+    contested: Mutex<Contested>,
     /// The SQL of local steps.
     pub(crate) markers: OnceCell<v1::MarkersResponse>,
 }
@@ -47,6 +52,7 @@ impl Cluster {
             patience,
             clock: Mutex::default(),
             identities: Mutex::default(),
+            contested: Mutex::default(),
             markers: OnceCell::new(),
         }
     }
@@ -85,7 +91,7 @@ impl Cluster {
     }
 
     /// The databases that any transaction of this client has entered.
-    pub(crate) fn databases(&self) -> Vec<String> {
+    fn databases(&self) -> Vec<String> {
         lock(&self.identities).keys().cloned().collect()
     }
 
