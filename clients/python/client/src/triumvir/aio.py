@@ -148,6 +148,7 @@ class AsyncTriumvir(Client):
                 return await awaited(work(transaction, *args, **kwargs))
         with closing(self._attempts(work, *args, *kwargs.values())) as attempts:
             while True:
+                await run_async(attempts.take_turn())
                 try:
                     async with self._attempt(attempts.first) as transaction:
                         attempts.begin(transaction)

@@ -17,7 +17,7 @@ from .cluster.requests import Requests
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
 from .ids import checked_id, checked_name
 from .registered import held, sources
-from .registered.independent import independent
+from .registered.independent import independent, is_inside_work
 from .sql.inbox import count_abort
 from .steps import Pause, Steps
 from .transactions.arguments import Arguments
@@ -27,6 +27,7 @@ from .transactions.context import Entry, around, check_joins
 from .transactions.release import release, trace
 from .transactions.state import Phase, State
 from .transactions.terms import Terms
+from .transactions.turns import Turns
 
 log = logging.getLogger("triumvir")
 
@@ -79,7 +80,8 @@ class Client:
         self._cluster.connections.close()
 
     def _attempts(self, work: object, *arguments: object) -> Attempts:
-        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments))
+        turns = Turns(self._cluster, work, may_wait=not is_inside_work())
+        return Attempts(self._cluster, self._retry_on, Arguments(work, arguments), turns)
 
     def _outer(self, *, can_wait: bool) -> Steps[Branches | None]:
         """The transaction to join. A task that starts while that commits learns its outcome first."""

@@ -47,6 +47,11 @@ def is_read_only(error: BaseException | None) -> bool:
     return has_code(error, *READ_ONLY)
 
 
+def is_blocked(error: BaseException) -> bool:
+    """Whether it is a lock timeout, or says that the server has too many connections."""
+    return has_code(error, "55P03", "53300", 1205, 1040)
+
+
 def is_lost_connection(error: BaseException) -> bool:
     # PEP 249 gives this class the same name in every driver.
     names = {base.__name__ for base in type(error).__mro__}

@@ -151,6 +151,7 @@ class Triumvir(Client):
                 return finished(work(transaction, *args, **kwargs))
         with closing(self._attempts(work, *args, *kwargs.values())) as attempts:
             while True:
+                run(attempts.take_turn())
                 try:
                     with self._attempt(attempts.first) as transaction:
                         attempts.begin(transaction)

@@ -16,13 +16,14 @@ from ..errors import Conflict, Error, Refused, Unavailable, Unknown
 from ..ids import Clock, checked_id
 from ..steps import Steps, Wait
 from ..values import document
-from .connections import ANSWER_TIMEOUT, Connections
-from .data import ENCODER
+from .connections import Connections
+from .data import ENCODER, Document
 from .replicas import Replicas
 from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
 
 if TYPE_CHECKING:
     from ..transactions.branches import Branches
+    from ..transactions.turns import Notes
 
 Outcome = Literal["aborted", "committed", "expired"]
 # What the status of the answer to an abort says.
@@ -41,6 +42,10 @@ ABORT_PATIENCE = 3.0
 WITHOUT_IDENTITY = 1.0
 # A replica holds back its answer about a turn for at most so many seconds.
 TURN_WAIT_MAX = 20.0
+# After so many more, the work goes on without that answer.
+TURN_GRACE = 3.0
+# A client's patience may be infinite, which JSON cannot say.
+TURN_PATIENCE_MAX = 600.0
 # Only a request with `step` commits without parts.
 NO_RESULT = '{"result":null}'
 
@@ -63,6 +68,8 @@ class Cluster:
         self.replicas, self.patience, self.connections = Replicas(replicas), patience, connections
         self.known: set[str] = set()
         """The databases that this client has registered or entered."""
+        self.works: dict[object, Notes] = {}
+        """The functions and steps that were blocked lately."""
         self.has_pooler: dict[str, bool] = {}
         """By participant, whether this client reaches it through a pooler, once a connection has shown that."""
         self._clock: Clock | None = None
@@ -173,15 +180,19 @@ class Cluster:
             raise Refused(explain(answer), answer)
         return OUTCOMES[status]
 
-    def turn(self, id: str, participants: Sequence[str] = (), wait: float = 0.0) -> Steps[None]:
-        """Waits for a turn, or ends it if there are no participants. A turn is only advice, so no answer matters."""
-        wait = min(max(0, wait), TURN_WAIT_MAX)
+    def turn(
+        self, id: str, participants: Sequence[str] = (), wait: float = 0.0, blocked: Document | None = None
+    ) -> Steps[Document]:
+        """Waits for a turn, or ends it if there are no participants. A turn is only advice, so no error matters."""
         exchange = Exchange("turn", "", "", 0, method="DELETE", path=f"/v1/turns/{id}", may_overlap=False)
         if participants:
-            exchange.method, exchange.timeout = "PUT", wait + ANSWER_TIMEOUT
-            exchange.body = json.dumps({"participants": participants, "wait_millis": round(wait * 1000)})
+            wait = min(max(0, wait), TURN_PATIENCE_MAX)
+            exchange.method, exchange.timeout = "PUT", min(wait, TURN_WAIT_MAX) + TURN_GRACE
+            fields = {"participants": participants, "wait_millis": round(wait * 1000)}
+            exchange.body = json.dumps({**fields, "blocked": blocked} if blocked else fields)
         with suppress(Error):
-            yield from self.send(exchange)
+            return (yield from self.send(exchange))[1]
+        return {}
 
     def _settle(self, work: Branches) -> Steps[Outcome]:
         """Finds out how a transaction ends whose commit request may still be on its way."""

@@ -104,6 +104,7 @@ class atomic:
                 with self._outermost(transaction, once, refusal, is_prompt=True) as scope, retries.attempt(scope):
                     results.append(finished(work(*args, **kwargs)))
 
+            vars(attempt)["__wrapped__"] = work
             if self._retry and not (host or scope_to_join()):
                 with self._around():
                     given = [*args, *kwargs.values()]

@@ -310,6 +310,7 @@ class Scope:
             return execute(*args)
         except Exception as error:
             demoted.note(connection, error)
+            self.transaction._state.retry.note_error(participant(connection.alias), error)
             if not is_broken:
                 self._failure = error
             raise

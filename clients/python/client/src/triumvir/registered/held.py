@@ -164,6 +164,7 @@ class Held:
             yield
         except Exception as error:
             self.state.retry.database_errors.append(error)
+            self.state.retry.note_error(self.terms.participant, error)
             for mistake in filter(None, (mistake_behind(cause, is_ending=is_ending) for cause in causes(error))):
                 raise NotPrepared(f"{self.terms.participant}: {mistake}") from error
             raise

@@ -37,6 +37,12 @@ def is_independent() -> bool:
     return _is_independent.get()
 
 
+def is_inside_work() -> bool:
+    """Whether an open transaction waits for the caller, even one that the caller is independent of."""
+    states = (*_left.get(), *(one.transaction._state for one in around() if isinstance(one, Entry)))
+    return any(state.phase == "open" and not state.step.is_call for state in states)
+
+
 def has_left(state: State) -> bool:
     """Whether the caller has asked to be independent of this transaction."""
     return state in _left.get() and not any(one.transaction._state is state for one in around())

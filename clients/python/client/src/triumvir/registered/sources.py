@@ -152,6 +152,7 @@ def wait_for(held: Held, name: str, source: Any) -> Steps[Driver]:
         if not is_exhausted(error):
             raise
         state.databases.reserve.has_run_dry = state.retry.lacks_connection = True
+        state.retry.waited_at = name
         raise Conflict(f"{name}: the pool has no free connection") from error
 
 

@@ -223,6 +223,7 @@ class Watch:
         """A statement has failed. If that is a rollback to a savepoint, the error before it stays."""
         self.failure = self.failure or self._undone or error
         self.state.retry.database_errors.append(error)
+        self.state.retry.note_error(self.held.terms.participant, error)
         codes = [code for cause in causes(error) for code in (sqlstate(cause), mysql_number(cause))]
         if any(code in CONFLICTS for code in codes):
             self.state.retry.conflict = error

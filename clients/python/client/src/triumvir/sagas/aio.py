@@ -174,16 +174,21 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
             async with block._async_entered() as handle:
                 attempt.returned(await awaited(attempt.call(AsyncStep(client, attempt), handle)))
 
+        async def work() -> None:
+            async with client._committing(attempt.transaction):
+                if attempt.database is not None:
+                    await run_async(local.perform(worker.databases[attempt.database], attempt, work_locally))
+                else:
+                    await run_async(attempt.take_turn())
+                    given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
+                    attempt.returned(await awaited(attempt.call(given)))
+                worker.ask_for_next(slot, attempt)
+
         try:
             async with client._calling_hooks(attempt.work):
                 try:
-                    async with client._committing(attempt.transaction):
-                        if attempt.database is not None:
-                            await run_async(local.perform(worker.databases[attempt.database], attempt, work_locally))
-                        else:
-                            given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
-                            attempt.returned(await awaited(attempt.call(given)))
-                        worker.ask_for_next(slot, attempt)
+                    with attempt.ending_turn():
+                        await work()
                 finally:
                     worker.finish(slot, attempt)
         except (KeyboardInterrupt, GeneratorExit):

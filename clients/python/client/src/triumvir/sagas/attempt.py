@@ -5,16 +5,19 @@ from __future__ import annotations
 import json
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from ..cluster import released
 from ..cluster.data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, VISIT_LEVEL, Document, written
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
 from ..ids import checked_id
+from ..steps import Steps
 from ..transactions.branches import Branches
 from ..transactions.release import accepted_refusal, asked_later
 from ..transactions.state import Databases, SagaStep, State
+from ..transactions.turns import Turns
 from .choice import Choice, too_old
 from .plan import Plan
 
@@ -71,6 +74,7 @@ class Attempt:
         """Why its function should have ended."""
         self.hanging_before = 0
         """How many earlier attempts at this step still run in this worker."""
+        self._turns = Turns(state.cluster, (plan.kind, claim["step"]), may_wait=not state.step.acts_alone)
 
     def __str__(self) -> str:
         return f"{self.claim['saga']}: {'the compensation of ' * self.claim['undo']}{self.claim['step']}"
@@ -81,6 +85,23 @@ class Attempt:
 
     def uses_database(self) -> bool:
         return self.database is not None or bool(self.state.databases.borrowed or self.state.databases.held)
+
+    def take_turn(self) -> Steps[None]:
+        """Comes before the function, and leaves it half of the time."""
+        return self._turns.take(
+            self.deadline - self.state.step.millis / 2000, lambda: self.is_stopping() or self.is_lost
+        )
+
+    @contextmanager
+    def ending_turn(self) -> Iterator[None]:
+        """Goes around the work and its commit."""
+        try:
+            yield
+        except Exception as error:
+            self._turns.failed(error, self.state)
+            raise
+        finally:
+            self._turns.end()
 
     def call(self, *arguments: object) -> Any:
         if self.overdue:

@@ -192,12 +192,13 @@ class Saga(BaseSaga[Triumvir]):
             with block._entered() as handle, watching_django(attempt, handle):
                 attempt.returned(finished(attempt.call(Step(client, attempt), handle)))
 
-        with client._calling_hooks(attempt.work):
+        with client._calling_hooks(attempt.work), attempt.ending_turn():
             try:
                 with client._committing(attempt.transaction):
                     if attempt.database is not None:
                         run(local.perform(worker.databases[attempt.database], attempt, work_locally))
                     else:
+                        run(attempt.take_turn())
                         with watching_django(attempt):
                             given = Call(client._sagas, attempt) if attempt.is_call else Step(client, attempt)
                             attempt.returned(finished(attempt.call(given)))

@@ -61,7 +61,7 @@ def bounded(terms: Terms, connection: Any) -> Iterator[None]:
         else:
             if race.acquire(blocking=False):
                 return
-    terms.state.retry.lacks_connection = True
+    terms.state.retry.lacks_connection, terms.state.retry.waited_at = True, terms.participant
     raise Conflict(
         f"{terms.participant}: no answer after {seconds:.0f} seconds. Its pooler may have no free connection"
     )

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 import random
 import re
 import time
-import uuid
 from collections.abc import Sequence
 
-from .. import background
-from ..causes import causes, has_any, has_code, is_from_driver, is_lost_connection, mysql_number, sqlstate
+from ..causes import causes, has_any, is_from_driver, is_lost_connection, mysql_number, sqlstate
 from ..cluster.exchange import PAUSE, PAUSE_MAX, Cluster
 from ..errors import AlreadyDone, Conflict, Unavailable, Unknown
-from ..steps import Pause, Steps, run
+from ..steps import Pause, Steps
 from .arguments import Arguments
 from .branches import Branches
 from .state import State
+from .turns import Turns
 
 log = logging.getLogger("triumvir")
 
@@ -29,20 +27,20 @@ PASSING_NUMBERS = {1020, 1040, 1053, 1205, 1213, 1402, 1613, 1614, 1927, 2002, 2
 # Those of both that say that a connection is lost, or cannot be opened.
 LOST = re.compile("08|57P0[123]")
 LOST_NUMBERS = {1053, 1927, 2002, 2003, 2006, 2013, 2055, 4031}
-# A lock timeout, or too many connections. Retries that run at the same time would meet these again.
-CROWDED = ("55P03", "53300", 1205, 1040)
 
 
 class Attempts:
     """The attempts at the same work."""
 
-    def __init__(self, cluster: Cluster, retry_on: Sequence[type[Exception]], arguments: Arguments) -> None:
+    def __init__(
+        self, cluster: Cluster, retry_on: Sequence[type[Exception]], arguments: Arguments, turns: Turns
+    ) -> None:
         self.last: Branches | None = None
         self._cluster, self._arguments = cluster, arguments
         self._until = time.monotonic() + cluster.patience
         self._retry_on = tuple(retry_on)
-        self._pause, self._needs_turns = PAUSE, False
-        self._turn: str | None = None
+        self._pause, self._turns = PAUSE, turns
+        self._unreported: State | None = None
 
     @property
     def first(self) -> str | None:
@@ -57,20 +55,24 @@ class Attempts:
             transaction._state.databases.reserve.follow(before.databases.reserve)
         transaction._state.retry.is_possible = time.monotonic() < self._until
         transaction._state.retry.until = self._until
-        if self._turn:
+        if self._turns.id:
             # The others need not wait for the hooks.
             transaction._state.after.endings.append(self.close)
-        self.last = transaction
+        self.last, self._unreported = transaction, transaction._state
+
+    def take_turn(self) -> Steps[None]:
+        """Comes before each attempt."""
+        return self._turns.take(self._until)
 
     def close(self) -> None:
-        """Ends the turn, if there is one. The caller does not wait for the answer."""
-        turn, self._turn = self._turn, None
-        if turn:
-            background.submit(functools.partial(run, self._cluster.turn(turn)))
+        self._turns.end()
 
     def wait_after(self, error: Exception) -> Steps[None]:
         """Waits for the next attempt. Raises `error` if there is none."""
         self.close()
+        if self._unreported:
+            self._turns.failed(error, self._unreported)
+            self._unreported = None
         # Even if `retry_on` includes the error: the work could be applied twice.
         if (self.last and self.last._state.phase != "aborted") or any(isinstance(e, Unknown) for e in causes(error)):
             raise error
@@ -90,16 +92,9 @@ class Attempts:
             yield Pause(self._pause * random.uniform(0.5, 1))
             self._pause = min(2 * self._pause, PAUSE_MAX)
             if not away or (yield from self._cluster.is_back(away)):
-                return (yield from self._take_turn(error, state))
+                return
             if time.monotonic() > self._until:
                 raise error
-
-    def _take_turn(self, error: Exception, state: State) -> Steps[None]:
-        """No database sees a deadlock that spans two of them. So the cluster lets such retries run one at a time."""
-        self._needs_turns |= has_code(error, *CROWDED) or state.retry.lacks_connection
-        if self._needs_turns and len(databases := sorted(self._cluster.known)) > 1:
-            self._turn = str(uuid.uuid4())
-            yield from self._cluster.turn(self._turn, databases, self._until - time.monotonic())
 
 
 def may_pass(error: BaseException, state: State) -> bool:

@@ -56,6 +56,7 @@ class Work:
             transaction._state.databases.expected |= databases
             return function(*args[:place], transaction, *args[place:], **kwargs)
 
+        vars(work)["__wrapped__"] = function
         return work
 
     def wraps(self, wrapper: F) -> F:

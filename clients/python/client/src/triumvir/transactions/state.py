@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from ..causes import is_blocked
 from ..errors import AlreadyDone, NotPrepared
 from ..receiving import Key
 from .context import Runner, runner
@@ -47,6 +48,8 @@ NESTED = Running("a nested transaction")
 class Databases:
     """Where a transaction works."""
 
+    entered: dict[str, None] = field(default_factory=dict)
+    """All of them, in the order of their first blocks."""
     borrowed: set[str] = field(default_factory=set)
     """Where a block has got its connection from Django or from the application."""
     held: dict[str, Held] = field(default_factory=dict)
@@ -73,6 +76,8 @@ class Retry:
     """When the patience ends, by the monotonic clock."""
     lacks_connection: bool = False
     """Whether a pool or a pooler had no free connection."""
+    waited_at: str | None = None
+    """The database at which it was blocked, or else that of its latest block."""
     database_errors: list[BaseException] = field(default_factory=list)
     """The errors that are known to come from the connections of its blocks."""
     refused_locks: list[BaseException] = field(default_factory=list)
@@ -85,6 +90,11 @@ class Retry:
     """Where an earlier attempt has found such changes. They were rolled back with it."""
     lasting: str | None = None
     """Why the work must not be done again."""
+
+    def note_error(self, participant: str, error: BaseException) -> None:
+        """A statement has failed at this database."""
+        if is_blocked(error):
+            self.waited_at = participant
 
 
 @dataclass

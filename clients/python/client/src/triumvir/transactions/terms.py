@@ -50,6 +50,7 @@ class Terms:
             self.inside_once = earlier[1] if earlier and is_unprepared else None
             """The message of a block that is not prepared yet, so that this one may be prepared first."""
             self.state.running.append(self._running)
+        self.state.databases.entered[participant], self.state.retry.waited_at = None, participant
         self.fate = Fate()
         self.state.databases.fates.append(self.fate)
         self.is_in_test = False

@@ -147,7 +147,7 @@ class Fake(KeptWork):
             calls: dict[str, Any] = {
                 "draw": self._draw,
                 "send": refuse_newer,
-                "turn": lambda *_: result_of(None),
+                "turn": lambda *_: result_of({}),
                 "is_back": self._is_back,
                 "commit": self._commit,
                 "abort": self._abort,
