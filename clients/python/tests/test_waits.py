@@ -8,8 +8,10 @@ import threading
 from contextlib import ExitStack, nullcontext
 from copy import copy
 from pathlib import Path
+from unittest import mock
 
 import asyncpg
+import psycopg
 import pytest
 import servers
 import stacks
@@ -17,10 +19,10 @@ from django.db import connections
 from gateway import gateway
 from interpreter import together
 from servers import DATABASES, IS_MYSQL, numbers
-from stacks import at_once
+from stacks import at_once, done, entered
 from test_contract import Order, OutOfStock, having
 
-from triumvir import Conflict
+from triumvir import Conflict, background
 from triumvir.django import atomic, client
 
 # This is the default. Without turns, the lock timeouts of the transfers add up to more.
@@ -133,6 +135,52 @@ def test_the_wait_for_the_first_database_ends_with_the_patience(pooler, stack):
             others.enter_context(servers.connect("orders")).execute("begin")
         with pytest.raises(Conflict, match="no free connection"):
             Order(stack).place(client=stack.new_client(patience=1))
+
+
+@with_postgres
+@having(stacks.REGISTERED[:2])
+@pytest.mark.parametrize("first", ["set", "copy", "stream", "nothing"])
+def test_any_first_use_of_a_connection_has_that_bound(pooler, stack, first):
+    async def program(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            while is_crowded and len(taken) < 3:
+                taken.append(others.enter_context(servers.connect("orders")).execute("begin"))
+            if first == "set":
+                await stack.execute(orders, "set local work_mem = '8MB'")
+            elif first == "copy":
+                async with entered(orders.cursor().copy("copy t from stdin"), stack.is_async) as rows:
+                    await done(rows.write_row([next(numbers)]))
+            elif first == "stream":
+                rows = orders.cursor().stream("select 1")
+                assert ([row async for row in rows] if stack.is_async else [*rows]) == [(1,)]
+
+    taken, is_crowded = [], False
+    stack.run(stack.transact(program))
+    stack.client._cluster.patience, is_crowded = 0.5, True
+    with ExitStack() as others, pytest.raises(Conflict, match="no free connection"):
+        stack.run(stack.transact(program))
+
+
+@with_postgres
+@having(stacks.REGISTERED[:3:2])
+def test_a_block_sets_the_isolation_attribute_behind_a_pooler(pooler, stack):
+    async def program(transaction):
+        async with stack.at(transaction, "orders") as orders:
+            orders.isolation_level = "SERIALIZABLE" if "psycopg2" in stack.name else psycopg.IsolationLevel.SERIALIZABLE
+            return await stack.execute(orders, "show transaction_isolation")
+
+    assert [stack.run(stack.transact(program)) for _ in range(2)] == ["serializable"] * 2
+
+
+@with_postgres
+@having([stacks.DRIVERS[0], *stacks.REGISTERED[:5:4]])
+def test_the_bound_hands_nothing_to_another_thread(pooler, stack):
+    async def program(transaction):
+        with mock.patch.object(background, "submit", wraps=background.submit) as submit:
+            await Order(stack)(transaction)
+        return submit.call_count
+
+    assert 0 in [stack.run(stack.transact(program)) for _ in range(5)]
 
 
 @having([stacks.REGISTERED[1], *stacks.DJANGO[:1]])

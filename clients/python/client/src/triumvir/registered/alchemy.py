@@ -230,6 +230,19 @@ def connect(participant: str, source: Any, timeout: float | None) -> Steps[Drive
     return driver
 
 
+def is_ready(participant: str, source: Any, may_have_pooler: bool) -> bool:
+    """Whether the pool has a connection that needs no wait. If another thread is faster, the pool's timeout applies."""
+    pool: Any = watched_engine(participant, source)[1].pool
+    try:
+        if not may_have_pooler:
+            return bool(pool.checkedin())
+        # A pooler would hold back the ping, and the statements that set up a new connection.
+        idle = [] if pool._pre_ping or pool._recycle >= 0 else [*pool._pool.queue]
+        return bool(idle) and not any(one._is_hard_or_soft_invalidated() for one in idle)
+    except AttributeError:
+        return False
+
+
 def checked_out(engine: Engine, timeout: float) -> Steps[Any]:
     """The pool takes no timeout for one call, so another thread waits."""
     taking = background.submit(functools.partial(contextvars.copy_context().run, engine.raw_connection))

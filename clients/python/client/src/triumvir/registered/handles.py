@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import Any
 
 from ..causes import MYSQL_DRIVERS, mysql_number
 from ..sql.mistakes import CLOSED
 from ..sql.scanner import text_of
-from ..steps import Steps
+from ..steps import Steps, run, run_async
 from .block import Block, Savepoint
 
 # The methods that run a statement: those whose first argument is its text, and the others.
@@ -76,8 +77,15 @@ class Proxy:
         return self._block._run(steps())
 
     def _defer(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        self._block._check()
-        self._block._watch.touch()
+        block = self._block
+        block._check()
+        block._watch.touch()
+        if block._held.needs_pooler:
+            first = block._exclusively(block._watch.reach_pooler())
+            if block._is_async:
+                made = method(*args, **kwargs)
+                return entered_after(first, made) if hasattr(made, "__aenter__") else rows_after(first, made)
+            run(first)
         return method(*args, **kwargs)
 
     def _wrapped(self, result: Any) -> Any:
@@ -85,6 +93,22 @@ class Proxy:
             return self
         kind = Cursor if hasattr(result, "fetchone") else Prepared if hasattr(result, "get_query") else None
         return kind(result, self._block, self._connection) if kind else result
+
+
+@asynccontextmanager
+async def entered_after(first: Steps[None], manager: Any) -> AsyncIterator[Any]:
+    await run_async(first)
+    async with manager as entered:
+        yield entered
+
+
+async def rows_after(first: Steps[None], rows: Any) -> AsyncIterator[Any]:
+    try:
+        await run_async(first)
+        async for row in rows:
+            yield row
+    finally:
+        await rows.aclose()
 
 
 class Lock:

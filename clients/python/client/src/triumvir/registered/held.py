@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 from .. import sql
@@ -53,6 +53,8 @@ class Held:
         self.mutex = threading.Lock()
         """Whoever has it may use the connection."""
         self.was_idle, self.has_started, self.has_ended = True, False, False
+        self.needs_pooler = False
+        """Whether a pooler has yet to give it a connection. psycopg begins only with the first statement."""
         self.must_close = False
         """Whether the session must end after the PREPARE."""
         self.is_reset = self.is_spent = False
@@ -103,7 +105,9 @@ class Held:
             with opening.bounded(terms, driver.connection):
                 yield from self.begin_in_postgres(driver)
             is_eager = bool(terms.lock or terms.once or terms.inside_once or not driver.shows_statements)
-            yield from self.send(self.sql.first if is_eager else sql.isolation(terms))
+            if first := self.sql.first if is_eager else sql.isolation(terms):
+                with self.bounding_first():
+                    yield from self.send(first)
             self.watch.is_guarded = self.watch.has_snapshot = is_eager
         else:
             if (yield from identity.verify(terms, driver.connection, self.ask)):
@@ -127,9 +131,12 @@ class Held:
         if has_asked:
             yield from result_of(driver.rollback())
         yield from result_of(driver.begin())
-        if has_pooler.get(name) and is_idle(driver.connection):
-            # The library would ask the pooler for a connection only with the application's first statement.
-            yield from self.ask(self.watch.idle())
+        self.needs_pooler = bool(has_pooler.get(name) and is_idle(driver.connection))
+
+    def bounding_first(self) -> AbstractContextManager[None]:
+        """Goes around statements of the package that may be the first to reach a pooler."""
+        is_first, self.needs_pooler = self.needs_pooler, False
+        return opening.bounded(self.terms, self.driver_connection()) if is_first else nullcontext()
 
     def ask(self, statement: str) -> Steps[str | None]:
         assert self.driver
@@ -177,6 +184,7 @@ class Held:
             if self.is_abandoned:
                 raise NotPrepared(f"{self.terms.participant}: the transaction has failed before its PREPARE")
             self.watch.check_whole()
+            yield from self.watch.reach_pooler()
             self.has_ended = True
             self.terms.preparing()
             with self.own_errors(is_ending=True):

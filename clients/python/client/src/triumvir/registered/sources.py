@@ -142,9 +142,9 @@ def wait_for(held: Held, name: str, source: Any) -> Steps[Driver]:
         if is_alchemy(source):
             from . import alchemy
 
-            # Behind a pooler, the engine's own statements can hang, such as its ping.
             may_have_pooler = state.cluster.has_pooler.get(name, held.kind == "postgres" and not state.step.millis)
             may_hang = not held.terms.is_in_test and (taken or may_have_pooler)
+            may_hang = may_hang and not alchemy.is_ready(name, source, may_have_pooler)
             bound = (opening.FURTHER_TIMEOUT if taken else opening.timeout(held.terms)) if may_hang else None
             return (yield from alchemy.connect(name, source, BRIEF_TIMEOUT if is_brief else bound))
         return (yield from take(name, source, BRIEF_TIMEOUT if is_brief else timeout, is_async=held.is_async))

@@ -88,6 +88,16 @@ class Watch:
 
     def before(self, text: str, block: object, values: Any = None) -> Steps[str]:
         """Returns what to send in place of `text`. The caller has the mutex."""
+        instead = yield from self.follow(text, block, values)
+        yield from self.reach_pooler()
+        return instead
+
+    def reach_pooler(self) -> Steps[None]:
+        """Only a statement of the package can wait with a bound. Usually the guard has done that."""
+        if self.held.needs_pooler:
+            yield from self.own(self.idle())
+
+    def follow(self, text: str, block: object, values: Any) -> Steps[str]:
         statement = self._running = classify(text, self.held.kind == "mariadb")
         kind, point, self._undone = statement.kind, self.savepoints.begun_in(block), None
         self.check_open()
@@ -233,9 +243,10 @@ class Watch:
 
     def own(self, *statements: str) -> Steps[str | None]:
         try:
-            if len(statements) == 1:
-                return (yield from self.held.ask(statements[0]))
-            yield from self.held.send(statements)
+            with self.held.bounding_first():
+                if len(statements) == 1:
+                    return (yield from self.held.ask(statements[0]))
+                yield from self.held.send(statements)
         except BaseException as error:
             self.failed(error)
             raise
