@@ -2,9 +2,11 @@
 
 import asyncio
 import os
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+import time
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from datetime import timedelta
 
+import psycopg
 import pytest
 import servers
 import sqlalchemy
@@ -14,14 +16,17 @@ from django.test import TestCase
 from interpreter import together
 from sagas import LONG, Flow, fail, written, written_locally
 from servers import DATABASES, numbers
-from sqlalchemy.orm import sessionmaker
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session, sessionmaker
 from stacks import done, entered
 from test_contract import Order, OutOfStock, having
 
-from triumvir import AlreadyDone, AsyncTriumvir, NotPrepared, Refused, Triumvir
+from triumvir import AlreadyDone, AsyncTriumvir, NotPrepared, Refused, Triumvir, Unavailable
 from triumvir.django import atomic, client
 from triumvir.steps import run
 from triumvir.testing import TestServer
+
+SERIALIZABLE = "set transaction isolation level serializable"
 
 
 @pytest.fixture
@@ -181,9 +186,11 @@ def test_a_session_joins_an_external_transaction(stack, triumvir_server, is_pass
 
 
 @having(stacks.DJANGO)
-def test_a_test_case_of_django_runs_sagas(stack, triumvir_server):
+@pytest.mark.parametrize("has_workers", [False, True])
+def test_a_test_case_of_django_runs_sagas(stack, triumvir_server, has_workers):
     def insert(*aliases):
         for alias in aliases:
+            connections[alias].cursor().execute(SERIALIZABLE)
             connections[alias].cursor().execute(f"insert into t values ({next(numbers)})")
 
     first, order = next(numbers), client().saga("order")
@@ -193,18 +200,132 @@ def test_a_test_case_of_django_runs_sagas(stack, triumvir_server):
     class Case(TestCase):
         databases = frozenset(DATABASES)
 
+    triumvir_server.work(*[order] * has_workers)
     Case.setUpClass()
     try:
         with atomic(*DATABASES):
             insert(*DATABASES)
             saga = order.start(1)
-        with pytest.raises(TypeError, match="pass the sagas to `advance`"):
-            triumvir_server.work(order)
-        triumvir_server.advance(60, order, timeout=LONG)
+        triumvir_server.advance(60, *[order] * (not has_workers), timeout=LONG)
         assert saga.wait(0) == "done"
         count = f"select count(*) from t where n between {first} and {next(numbers)}"
         assert [stack.run(stack.execute(connections[alias], count)) for alias in DATABASES] == [2, 3]
+        order.start(2)
     finally:
         Case.tearDownClass()
         Case.doClassCleanups()
+    time.sleep(0.3)
     assert servers.rows(first, next(numbers)) == {"orders": set(), "stock": set()}
+
+
+def test_advance_returns_the_time_and_takes_sagas_as_kinds(triumvir_server, nobody):
+    idle, due = Triumvir().saga("idle"), Triumvir().saga("due")
+    due.start(1)
+    before = triumvir_server.advance(kinds=[idle])
+    assert (triumvir_server.advance(timedelta(days=3), kinds=[idle, "other"]) - before).days == 3
+    with pytest.raises(Refused, match="due/1"):
+        triumvir_server.advance(kinds=[due], timeout=0.1)
+    triumvir_server.replicas = [nobody]
+    with pytest.raises(Unavailable):
+        triumvir_server.advance()
+
+
+def test_advance_lasts_as_long_as_the_steps_make_progress(triumvir_server):
+    report = Triumvir().saga("report")
+    report.call(lambda call: time.sleep(0.5), name="write")
+    report.schedule("daily", "0 0 * * *")
+    triumvir_server.work(report)
+    triumvir_server.advance(timedelta(days=42), timeout=5)
+
+
+def test_advance_and_wait_outlast_the_functions_for_on_commit(triumvir_server):
+    def hook(number):
+        time.sleep(0.05)
+        called.append(number)
+        if number:
+            chain.start(number - 1, number - 1)
+
+    chain, called = Triumvir().saga("chain"), []
+    chain.step(lambda step: step.on_commit(lambda: hook(step.input)), name="link")
+    triumvir_server.work(chain)
+    assert (chain.start("alone", 0).wait(LONG), called) == ("done", [0])
+    chain.start(2, 2)
+    triumvir_server.advance(timeout=LONG)
+    assert called == [0, 2, 1, 0]
+
+
+@having(stacks.REGISTERED)
+def test_a_worker_that_outlives_the_transaction_of_the_test_commits_nothing(stack, triumvir_server):
+    async def main():
+        async with flow.working():
+            async with rolled_back(stack, triumvir_server) as count:
+                assert await done((saga := await flow.start()).wait(LONG)) == "done"
+                assert await count(f"steps where saga in ('{saga.name}', '{saga.name.encode().hex()}')") == [1, 2]
+                late = await flow.start(2)
+            await done((asyncio if stack.is_async else time).sleep(0.2))
+        assert (keys, written_locally(saga), written_locally(late)) == (["1"], [], [])
+
+    flow, keys = Flow(stack), []
+    flow.local("a", lambda step, _: keys.append(step.saga_key))
+    flow.step("b")
+    stack.run(main())
+
+
+@having([*stacks.REGISTERED, *stacks.DRIVERS])
+def test_blocks_of_any_form_choose_a_level_under_the_transaction_of_the_test(stack, triumvir_server):
+    async def program(transaction):
+        for database, isolation in zip(DATABASES, [None, "serializable"]):
+            async with stack.at(transaction, database, isolation=isolation) as connection:
+                if isinstance(connection, psycopg.Connection):
+                    connection.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+                await stack.execute(connection, SERIALIZABLE)
+                await stack.write(connection, next(numbers))
+
+    async def main():
+        async with rolled_back(stack, triumvir_server) as count:
+            await together(stack, [stack.transact(program) for _ in range(2)])
+            with pytest.raises(OutOfStock):
+                await stack.transact(Order(stack, lambda _: fail(OutOfStock())))
+            assert await count(f"t where n between {first} and {next(numbers)}") == [2, 2]
+
+    first = next(numbers)
+    stack.run(main())
+    assert servers.rows(first, next(numbers)) == {"orders": set(), "stock": set()}
+
+
+@having([one for one in stacks.REGISTERED if getattr(one, "with_session", False)])
+@pytest.mark.parametrize("passed", ["nothing", "reader", "new"])
+def test_a_session_that_has_only_read_takes_no_transaction_back(stack, triumvir_server, passed):
+    kind, first = AsyncSession if stack.is_async else Session, next(numbers)
+    count = f"select count(*) from t where n between {first} and {first + 9}"
+
+    async def write(*given):
+        async with entered(stack.client.begin(), stack.is_async) as transaction:
+            async with entered(transaction.at("orders", *given), stack.is_async) as orders:
+                await stack.write(orders, next(numbers))
+
+    async def main():
+        async with entered(stack.engines["orders"].connect(), stack.is_async) as connection:
+            await done(connection.begin())
+            triumvir_server.use_transaction("orders", connection)
+            async with entered(kind(connection, join_transaction_mode="create_savepoint"), stack.is_async) as reader:
+                for before in range(2):
+                    assert await stack.execute(reader, count) == before
+                    await write(
+                        *{
+                            "nothing": [],
+                            "reader": [entered(nullcontext(reader)) if stack.is_async else nullcontext(reader)],
+                            "new": [kind(connection)],
+                        }[passed]
+                    )
+                await stack.write(reader, first)
+            assert await stack.execute(connection, count) == 2
+            elsewhere = stack.source("orders")
+            assert await stack.execute(elsewhere, count) == 0
+            with pytest.raises(TypeError, match="another connection"):
+                await write(elsewhere)
+            await done(connection.rollback())
+            with pytest.raises(NotPrepared, match="has ended"):
+                await write()
+
+    stack.run(main())

@@ -160,6 +160,7 @@ class Branch:
         self.is_ending = True
         if self.snapshot:
             yield from self.snapshot.check()
+        self.terms.state.check_open()
         self.terms.preparing()
         yield from self.prepare()
         self.is_open, self.is_prepared = self.terms.is_in_test, True
@@ -274,10 +275,6 @@ class Loan(Terms):
     def found_changes(self) -> None:
         """The connection has changes from before the block. They commit or roll back with it."""
         self.state.retry.brought.add(self.participant)
-
-    def preparing(self) -> None:
-        self.state.check_open()
-        super().preparing()
 
     def prepared(self) -> None:
         self.state.check_open()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import inspect
 from collections import ChainMap
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -22,10 +23,22 @@ def in_test_case(connection: Any) -> bool:
     return bool(test_blocks(connection))
 
 
-def databases() -> dict[str, str]:
-    """The participants that are in a TestCase in this thread, by alias."""
+def databases() -> dict[str, Any]:
+    """The connections that are in a TestCase in this thread, by participant."""
     known = connections.all(initialized_only=True) if settings.configured else ()
-    return {one.alias: participants().get(one.alias, one.alias) for one in known if in_test_case(one)}
+    return {participants().get(one.alias, one.alias): one for one in known if in_test_case(one)}
+
+
+@contextmanager
+def sharing(shared: Iterable[Any]) -> Iterator[None]:
+    """Lets this thread use the connections of a TestCase, as Django does for the thread of a live server."""
+    with ExitStack() as stack:
+        for one in filter(in_test_case, shared):
+            one.inc_thread_sharing()
+            stack.callback(one.dec_thread_sharing)
+            stack.callback(connections.__setitem__, one.alias, connections[one.alias])
+            connections[one.alias] = one
+        yield
 
 
 def in_own_block(connection: Any) -> bool:

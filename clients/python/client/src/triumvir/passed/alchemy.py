@@ -164,7 +164,8 @@ class Alchemy(Branch):
             elif self.dialect == "mariadb" and not self.terms.is_in_test:
                 self.sql = sql.mysql(self.terms)
             elif self.dialect == "mariadb":
-                self.has_begun = getattr(driver, "get_autocommit", bool)()
+                # Inside a savepoint, BEGIN would commit the transaction of the test.
+                self.has_begun = getattr(driver, "get_autocommit", bool)() and not connection.in_nested_transaction()
             if not connection.in_transaction():
                 connection.begin()
             if self.snapshot:

@@ -60,14 +60,15 @@ def watched_engine(participant: str, source: Any, given: Any = None) -> tuple[An
     engine = getattr(given, "sync_engine", given)
     if not isinstance(engine, Engine):
         raise TypeError(f"{participant}: the sessionmaker is not bound to an engine. In a test, see `use_transaction`")
-    participants = {participant}
+    participants: set[str] = set()
     if names.setdefault(engine, participants) is participants:
         event.listen(engine, "before_cursor_execute", functools.partial(before, participants), retval=True)
         event.listen(engine, "after_cursor_execute", after)
         event.listen(engine, "handle_error", failed)
         event.listen(engine, "commit", lambda connection: ending(connection, COMMITTED))
         event.listen(engine, "rollback", lambda connection: ending(connection, SESSION_ROLLED_BACK))
-    names[engine].add(participant)
+    # A test gives no participant for an engine that is not registered.
+    names[engine].update(filter(None, [participant]))
     return given, engine
 
 
@@ -77,7 +78,8 @@ def driver_of(connection: Any) -> Alchemy | None:
 
 def before(participants: set[str], connection: Any, _: Any, text: str, parameters: Any, context: Any, __: bool) -> Any:
     if not (driver := driver_of(connection)):
-        check_stray(f"the engine of {', '.join(sorted(participants))}", participants)
+        if participants:
+            check_stray(f"the engine of {', '.join(sorted(participants))}", participants)
     elif not (context and context.execution_options.get("triumvir")):
         text = driver.before_statement(text, parameters)
     return text, parameters

@@ -3,41 +3,47 @@
 from __future__ import annotations
 
 import functools
-import sys
 import time
 import uuid
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
-from typing import Any, cast
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, nullcontext
+from typing import TYPE_CHECKING, Any, cast
 from unittest import mock
 
 from ..base import Client
 from ..borrowed import blocks
 from ..borrowed.branch import Loan
 from ..cluster.exchange import Cluster, Outcome
-from ..errors import Conflict
+from ..errors import Conflict, NotPrepared
 from ..registered import sources
 from ..registered.bare import Bare, driver_for
+from ..registered.block import Block
 from ..registered.driver import Driver
 from ..registered.held import POLL, Held
 from ..registered.taken import unwatch
 from ..sagas import local
+from ..sagas.aio import AsyncSaga
+from ..sagas.base import BaseHandle
 from ..sagas.markers import Database
-from ..steps import Pause, Steps, result_of, running_loop
+from ..sagas.threads import Saga
+from ..sql.drivers import is_idle
+from ..steps import Pause, Steps, result_of, run, run_async, running_loop
 from ..transactions.branches import Branches
 from ..transactions.terms import Terms
+from .gate import Gate, in_test_case
 from .held import KeptHeld
+from .isolation import SkippingHandle, SkippingWatch, skipping_level
 from .kept import KeptWork, Waiting
 from .local import KeptDatabase
 
+if TYPE_CHECKING:
+    from .sessions import Sessions
 
-def in_test_case() -> dict[str, str]:
-    """The participants that are in a TestCase of Django in this thread, by alias."""
-    if "triumvir.django" not in sys.modules:
-        return {}
-    from ..django import testcase
 
-    return testcase.databases()
+ELSEWHERE = (
+    "{}: what is passed to `at` stays on another connection than that of the test, where its work would commit. Pass "
+    "a new session, what lends a connection, or the connection of `use_transaction`"
+)
 
 
 class Outer(KeptWork):
@@ -46,59 +52,132 @@ class Outer(KeptWork):
     def __init__(self) -> None:
         super().__init__()
         self.connections: dict[str, Any] = {}
-        self._users: list[Held] = []
+        self.gate = Gate()
+        self._sessions: dict[str, Sessions] = {}
+        self._was_open: dict[str, bool] = {}
+        self._users: list[Terms] = []
 
     def install(self, patches: ExitStack) -> None:
         def replace(owner: object, name: str, method: Callable[..., Any]) -> None:
             usual = getattr(owner, name)
             patches.enter_context(mock.patch.object(owner, name, lambda *given: method(usual, *given)))
 
+        self._changes = patches.enter_context(ExitStack())
         replace(Client, "_hold", self._hold)
-        replace(local, "Database", self._database)
-        replace(blocks, "entered", functools.partial(self._borrow, self._branch))
-        replace(blocks, "async_entered", functools.partial(self._borrow, self._async_branch))
+        replace(local, "perform", self._perform_locally)
+        replace(blocks, "block", self._block)
+        replace(blocks, "async_block", self._async_block)
         replace(Cluster, "commit", self._commit)
         replace(Cluster, "abort", self._abort)
+        replace(Cluster, "send", self.gate.send)
+        replace(Saga, "_perform", self.gate.perform)
+        replace(AsyncSaga, "_perform", self.gate.perform_async)
+        replace(BaseHandle, "_wait", self.gate.open_during)
+        replace(BaseHandle, "_describe", self.gate.describe)
 
-    def settle(self) -> Steps[None]:
-        """A worker ends its savepoints only after the server's answer. The test may use the connections next."""
-        while any(one.state.phase != "open" and one.state.step.millis for one in [*self._users]):
-            yield Pause(POLL)
+    def use(self, participant: str, connection: Any) -> None:
+        self.gate.is_needed = True
+        if sources.is_alchemy(connection):
+            from .sessions import Sessions
 
-    def occupy(self, held: Held) -> Steps[Callable[[], None]]:
-        """Savepoints cannot overlap, so transactions run one at a time. Returns a function that lets the next begin."""
-        while time.monotonic() < held.state.retry.until or not self._users:
+            self._sessions[participant] = Sessions(connection, self._changes)
+        self.connections[participant], self._was_open[participant] = connection, is_open(connection)
+
+    def occupy(self, terms: Terms) -> Steps[Steps[None]]:
+        """Savepoints cannot overlap, so transactions run one at a time. Returns the steps that let the next begin."""
+        sessions = self._sessions.get(name := terms.participant)
+        if self._was_open[name] and not is_open(self.connections[name]):
+            raise NotPrepared(f"{name}: the transaction that the test has given to `use_transaction` has ended")
+
+        def leave(readers: list[str]) -> Steps[None]:
+            try:
+                yield sessions and sessions.renew(readers)
+            finally:
+                with self._lock:
+                    self._users.remove(terms)
+
+        while time.monotonic() < terms.state.retry.until or not self._users:
             with self._lock:
-                if all(one.terms.txn == held.terms.txn or one.state.runner == held.state.runner for one in self._users):
-                    self._users.append(held)
-                    return functools.partial(self._users.remove, held)
+                if all(one.txn == terms.txn or one.state.runner == terms.state.runner for one in self._users):
+                    self._users.append(terms)
+                    return leave(sessions.readers() if sessions else [])
             yield Pause(POLL)
-        raise Conflict(f"{held.terms.participant}: another transaction still uses the connections of the test")
+        raise Conflict(f"{name}: another transaction still uses the connections of the test")
 
     def _hold(self, usual: Callable[..., Held], client: Client, terms: Terms) -> Held:
+        name = terms.participant
+        return self._nested(terms, client._source(name)) if name in self.connections else usual(client, terms)
+
+    def _nested(self, terms: Terms, source: Any = None) -> Held:
         def keep(held: KeptHeld) -> None:
             self._keep(Waiting(terms, held.end, running_loop() if held.is_async else None))
 
-        if terms.participant not in self.connections:
-            return usual(client, terms)
-        return Nested(self, terms, client._source(terms.participant), self._take_message, keep)
+        return Nested(self, terms, source, self._take_message, keep)
 
-    def _database(self, usual: Callable[..., Database], name: str, source: Any, *fields: Any) -> Database:
-        database = KeptDatabase(self._markers, self._reach_prepare, name, source, *fields)
-        if name in self.connections:
-            database.branch = functools.partial(Nested, self)
-        elif not (isinstance(source, str) and source in in_test_case()):
-            return usual(name, source, *fields)
-        return database
+    def _perform_locally(self, usual: Callable[..., Steps[None]], real: Database, *more: Any) -> Steps[None]:
+        """It decides for each attempt, because the worker may be older than the test's transaction."""
+        kept = KeptDatabase(
+            self._markers, self._reach_prepare, real.name, real.source, real.connect, real.requests, real.is_async
+        )
+        if real.name in self.connections:
+            kept.branch = functools.partial(Nested, self)
+        elif any(one.alias == real.source for one in in_test_case().values()):
+            kept.branch = InTransaction
+        else:
+            return usual(real, *more)
+        return usual(kept, *more)
 
-    def _borrow(
-        self, kept: Callable[..., Any], usual: Callable[..., Any], loan: Loan, given: Any, known: blocks.Known
-    ) -> Any:
-        if loan.participant not in (in_test_case().values() if loan.is_managed else self.connections):
-            return usual(loan, given, known)
-        if not loan.is_managed and getattr(given, "bind", None) is not self.connections[loan.participant]:
-            raise TypeError(f"{loan.participant}: register the database, or pass a session on the test's connection")
-        return kept(loan, given, known)
+    @contextmanager
+    def _block(
+        self, usual: Callable[..., Any], loan: Loan, given: Any, known: blocks.Known = blocks.known
+    ) -> Iterator[Any]:
+        with ExitStack() as stack:
+            if loan.is_managed and (connection := in_test_case().get(loan.participant)):
+                from ..django.engines import wrapping
+
+                stack.enter_context(wrapping(connection, skipping_level))
+                stack.enter_context(loan)
+                block = self._branch(loan, given, known)
+            elif loan.is_managed or loan.participant not in self.connections:
+                block = usual(loan, given, known)
+            else:
+                with ExitStack() as lender:
+                    opened = given if given is self.connections[loan.participant] else lender.enter_context(given)
+                    if self._is_session(loan, given, opened):
+                        stack.enter_context(loan)
+                        lender.callback(run, run(self.occupy(loan)))
+                        block = self._branch(loan, Entered(opened, lender.pop_all()), known)
+                    else:
+                        block = Block(loan, self._nested, is_async=False)._entered()
+            yield stack.enter_context(block)
+
+    @asynccontextmanager
+    async def _async_block(
+        self, usual: Callable[..., Any], loan: Loan, given: Any, known: blocks.Known
+    ) -> AsyncIterator[Any]:
+        async with AsyncExitStack() as stack:
+            if (own := self.connections.get(loan.participant)) is None:
+                block = usual(loan, given, known)
+            else:
+                async with AsyncExitStack() as lender:
+                    opened = given if given is own else await lender.enter_async_context(given)
+                    if self._is_session(loan, given, opened):
+                        stack.enter_context(loan)
+                        lender.push_async_callback(run_async, await run_async(self.occupy(loan)))
+                        block = self._async_branch(loan, Entered(opened, lender.pop_all()), known)
+                    else:
+                        block = Block(loan, self._nested, is_async=True)._async_entered()
+            yield await stack.enter_async_context(block)
+
+    def _is_session(self, loan: Loan, given: Any, opened: Any) -> bool:
+        """A passed session moves to the test's connection. A passed connection goes back unused, and is replaced."""
+        name, is_session = loan.participant, hasattr(opened, "get_bind")
+        if sources.is_alchemy(opened) != (name in self._sessions):
+            raise TypeError(f"{name}: give `use_transaction` a connection of the library that is passed to `at`")
+        stays_open = isinstance(given, nullcontext) and opened is not self.connections[name]
+        if not self._sessions[name].adopt(opened) if is_session else stays_open:
+            raise TypeError(ELSEWHERE.format(name))
+        return is_session
 
     def _commit(self, usual: Callable[..., Steps[None]], cluster: Cluster, work: Branches, *more: Any) -> Steps[None]:
         parts = {name: part for name, part in work.parts.items() if "prepared" not in part or not self._covers(name)}
@@ -116,11 +195,41 @@ class Outer(KeptWork):
         return (yield from usual(cluster, txn, [name for name in names if not self._covers(name)], *more))
 
     def _covers(self, participant: str) -> bool:
-        return participant in self.connections or participant in in_test_case().values()
+        return participant in self.connections or participant in in_test_case()
 
 
-class Nested(KeptHeld):
-    """A branch that is a savepoint on the test's connection."""
+def is_open(connection: Any) -> bool:
+    """Whether it is known to have a transaction."""
+    return bool(connection.in_transaction()) if sources.is_alchemy(connection) else is_idle(connection) is False
+
+
+class Entered:
+    """Stands for a context manager that an exit stack has entered already."""
+
+    def __init__(self, opened: Any, stack: Any) -> None:
+        self._opened, self._stack = opened, stack
+
+    def __enter__(self) -> Any:
+        return self._opened
+
+    def __exit__(self, *error: object) -> Any:
+        return self._stack.__exit__(*error)
+
+    async def __aenter__(self) -> Any:
+        return self._opened
+
+    async def __aexit__(self, *error: object) -> Any:
+        return await self._stack.__aexit__(*error)
+
+
+class InTransaction(KeptHeld):
+    def __init__(self, *fields: Any) -> None:
+        super().__init__(*fields)
+        self.watch = SkippingWatch(self)
+
+
+class Nested(InTransaction):
+    """A branch that is a savepoint on the test's connection. In place of a passed connection, it has no source."""
 
     def __init__(self, outer: Outer, *fields: Any) -> None:
         super().__init__(*fields)
@@ -131,12 +240,12 @@ class Nested(KeptHeld):
         name = self.terms.participant
         connection = self._outer.connections[name]
         driver: Any
-        if sources.is_alchemy(self.source) != sources.is_alchemy(connection):
+        if self.source is not None and sources.is_alchemy(self.source) != sources.is_alchemy(connection):
             raise TypeError(f"{name}: give `use_transaction` a connection of the library that is registered")
         if sources.is_alchemy(connection):
             from ..registered.alchemy import Alchemy
 
-            (driver := Alchemy(name, self.source, connection.engine)).serve(self)
+            (driver := Alchemy(name if self.source else "", self.source, connection.engine)).serve(self)
             pooled = getattr(connection, "sync_connection", connection).connection
             yield driver.call(lambda: driver.connect(Unending(pooled)))
             # In MariaDB, a savepoint would replace that of the test's session with the same name.
@@ -144,13 +253,14 @@ class Nested(KeptHeld):
         else:
             unwatch(connection)
             driver = (driver_for(connection) or Bare)(connection, lambda: None)
-        usual, leave = driver.release, (yield from self._outer.occupy(self))
+            driver.handle = functools.partial(SkippingHandle, connection)
+        usual, leave = driver.release, (yield from self._outer.occupy(self.terms))
 
         def release(close: bool) -> Steps[None]:
             try:
                 yield from result_of(usual(False))
             finally:
-                leave()
+                yield from leave
 
         driver.begin, driver.release = lambda: driver.execute(self._savepoint), release
         driver.commit = lambda: driver.execute(f"RELEASE {self._savepoint}")
