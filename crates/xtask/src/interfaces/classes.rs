@@ -1,5 +1,6 @@
 //! Lists the public classes of the packages for Java with their members, from what `javap` prints.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::items::Items;
@@ -70,7 +71,21 @@ fn parse(printed: &str) -> Items {
         required.sort_unstable();
         items.insert(name.to_owned(), [kind, required].concat().join(" "));
     }
+    without_hidden(items)
+}
+
+/// No program can name a public class inside one that is not public.
+fn without_hidden(mut items: Items) -> Items {
+    let public: BTreeSet<String> = items.keys().map(|it| class_of(it).to_owned()).collect();
+    items.retain(|path, _| {
+        let mut ends = class_of(path).match_indices('$');
+        ends.all(|(end, _)| public.contains(path.split_at(end).0))
+    });
     items
+}
+
+fn class_of(path: &str) -> &str {
+    path.split([' ', ':', '<']).next().unwrap_or(path)
 }
 
 /// Splits at the spaces and commas outside of angle brackets.
@@ -96,6 +111,10 @@ public interface p.A extends p.B<p.C, p.D> {
 final class p.Hidden {
   public void help();
 }
+public interface p.Hidden$Mark {
+}
+public interface p.A$Part {
+}
 ";
 
     #[test]
@@ -107,6 +126,8 @@ final class p.Hidden {
         );
         assert_eq!(found("p.D>", "p.D>, p.E"), 0);
         assert_eq!(found("help", "other"), 0);
+        assert_eq!(found("Mark", "Other"), 0);
+        assert_eq!(found("Part", "Other"), 1);
         assert_eq!(
             found("stop();", "stop();\n  public abstract void more();"),
             1

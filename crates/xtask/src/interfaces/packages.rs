@@ -113,6 +113,17 @@ pub(super) fn compare_node(package: &Path) -> anyhow::Result<()> {
     run(compare.arg("test/breaks.mjs").arg(package))
 }
 
+/// The internal packages, and the released types inside classes that are not public. No program can name those types.
+const NO_JAVA_API: [&str; 7] = [
+    "dev.triumvir.junit.internal",
+    "dev.triumvir.spring.internal",
+    "dev.triumvir.xa.internal",
+    "dev.triumvir.spring.AgroalBridge$Next",
+    "dev.triumvir.spring.DataSourcePool$Handle",
+    "dev.triumvir.spring.Guard$Mark",
+    "dev.triumvir.spring.JmsPool$Enlisted",
+];
+
 pub(super) fn java(earlier: &Path) -> anyhow::Result<()> {
     let tools = directory().join(format!("japicmp-{JAPICMP}"));
     once(&tools, |partial| {
@@ -140,10 +151,7 @@ pub(super) fn java(earlier: &Path) -> anyhow::Result<()> {
         .arg(build_jars(&earlier.join("clients/java"))?)
         .arg("--new")
         .arg(build_jars(&today)?)
-        .args([
-            "--exclude",
-            "dev.triumvir.junit.internal;dev.triumvir.spring.internal;dev.triumvir.xa.internal",
-        ])
+        .args(["--exclude", &NO_JAVA_API.join(";")])
         .args(["--only-incompatible", "--ignore-missing-classes"])
         .arg("--error-on-binary-incompatibility")
         .arg("--error-on-source-incompatibility");
