@@ -7,6 +7,7 @@ use super::markdown::{codes, sentence, table};
 use super::read;
 
 const SOURCE: &str = "clients/java/triumvir-spring-boot-starter/src/main/java/dev/triumvir/spring/TriumvirProperties.java";
+const LOCKS: &str = "clients/java/triumvir-spring-boot-starter/src/main/java/dev/triumvir/spring/internal/support/LockProperties.java";
 
 const INTRODUCTION: &str = "# Spring Boot properties
 
@@ -17,7 +18,9 @@ A duration has a unit, as in `500ms` or `10s`.
 
 pub(super) fn page() -> anyhow::Result<String> {
     let rows = properties(&read(SOURCE)?, "TriumvirProperties", "triumvir");
-    let rows = rows.with_context(|| format!("each component in {SOURCE} needs its @param"))?;
+    let mut rows = rows.with_context(|| format!("each component in {SOURCE} needs its @param"))?;
+    let locks = properties(&read(LOCKS)?, "LockProperties", "triumvir.pool");
+    rows.extend(locks.with_context(|| format!("each component in {LOCKS} needs its @param"))?);
     Ok(INTRODUCTION.to_owned() + &table(["property", "type", "default", "meaning"], rows))
 }
 

@@ -9,6 +9,7 @@ import dev.triumvir.spring.internal.pools.ResourceNames;
 import dev.triumvir.spring.internal.pools.Shutdown;
 import dev.triumvir.spring.internal.replacement.FieldGuards;
 import dev.triumvir.spring.internal.support.BootVersions;
+import dev.triumvir.spring.internal.support.LockProperties;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.spring.internal.support.Settings;
 import dev.triumvir.spring.internal.support.SetupException;
@@ -48,7 +49,7 @@ import org.springframework.util.function.SingletonSupplier;
             "org.springframework.boot.autoconfigure.transaction.jta.JtaAutoConfiguration"
         })
 @ConditionalOnBooleanProperty(name = "spring.jta.enabled", matchIfMissing = true)
-@EnableConfigurationProperties(TriumvirProperties.class)
+@EnableConfigurationProperties({TriumvirProperties.class, LockProperties.class})
 @Import({JdbcConfiguration.class, JmsConfiguration.class, JpaConfiguration.class, HealthRegistrar.class})
 public final class TriumvirAutoConfiguration {
     TriumvirAutoConfiguration() {}

@@ -113,8 +113,6 @@ public record TriumvirProperties(
      * @param initSql SQL that runs on each new connection.
      * @param leakTimeout How long a connection may be in use outside a transaction before a warning says where it was
      *     taken. 0 means no warning.
-     * @param lockTimeout With several databases, how long a transaction waits for a lock, or for a connection to a
-     *     further database. 0 means no such limit.
      */
     public record Pool(
             @DefaultValue("10") int maxSize,
@@ -122,22 +120,10 @@ public record TriumvirProperties(
             @DefaultValue("30s") Duration acquisitionTimeout,
             @DefaultValue("30m") Duration maxLifetime,
             String initSql,
-            @DefaultValue("0s") Duration leakTimeout,
-            @DefaultValue("0s") Duration lockTimeout) {
+            @DefaultValue("0s") Duration leakTimeout) {
         /** Binds the properties. */
         @ConstructorBinding
         public Pool {}
-
-        /** A pool without a lock timeout. */
-        public Pool(
-                int maxSize,
-                int minSize,
-                Duration acquisitionTimeout,
-                Duration maxLifetime,
-                String initSql,
-                Duration leakTimeout) {
-            this(maxSize, minSize, acquisitionTimeout, maxLifetime, initSql, leakTimeout, Duration.ZERO);
-        }
 
         /** A pool without init SQL and leak detection. */
         public Pool(int maxSize, int minSize, Duration acquisitionTimeout, Duration maxLifetime) {

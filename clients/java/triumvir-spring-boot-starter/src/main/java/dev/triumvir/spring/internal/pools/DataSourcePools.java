@@ -3,6 +3,7 @@ package dev.triumvir.spring.internal.pools;
 import dev.triumvir.spring.TriumvirProperties;
 import dev.triumvir.xa.Triumvir;
 import io.agroal.api.AgroalDataSource;
+import java.time.Duration;
 import javax.sql.DataSource;
 import javax.sql.XADataSource;
 import org.springframework.boot.jdbc.XADataSourceWrapper;
@@ -19,12 +20,16 @@ public final class DataSourcePools implements XADataSourceWrapper {
     private final Wrapped wrapped = new Wrapped();
 
     public DataSourcePools(
-            Triumvir triumvir, TriumvirProperties.Pool settings, ResourceNames names, Shutdown shutdown) {
+            Triumvir triumvir,
+            TriumvirProperties.Pool settings,
+            Duration lockTimeout,
+            ResourceNames names,
+            Shutdown shutdown) {
         this.triumvir = triumvir;
         this.settings = settings;
         this.names = names;
         this.shutdown = shutdown;
-        deadlocks = new Deadlocks(triumvir, settings.lockTimeout());
+        deadlocks = new Deadlocks(triumvir, lockTimeout);
     }
 
     @Override
@@ -56,7 +61,6 @@ public final class DataSourcePools implements XADataSourceWrapper {
                 settings.acquisitionTimeout(),
                 settings.maxLifetime(),
                 database.initSql() == null ? settings.initSql() : database.initSql(),
-                settings.leakTimeout(),
-                settings.lockTimeout());
+                settings.leakTimeout());
     }
 }

@@ -3,6 +3,7 @@ package dev.triumvir.spring.internal.support;
 import static java.util.stream.Collectors.joining;
 
 import dev.triumvir.spring.TriumvirProperties;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
@@ -32,8 +33,13 @@ public final class Settings {
     private Settings() {}
 
     public static TriumvirProperties read(Environment environment) {
-        TriumvirProperties properties = withoutValues(() ->
-                Binder.get(environment).bindOrCreate("triumvir", Bindable.of(TriumvirProperties.class), strict()));
+        Binder binder = Binder.get(environment);
+        // The handler remembers the names that it has bound, so the second binding accepts that of the first.
+        BindHandler strict = strict();
+        withoutValues(() -> binder.bind("triumvir.pool.lock-timeout", Bindable.of(Duration.class), strict))
+                .ifBound(timeout -> atLeast(0, timeout.toMillis(), "pool.lock-timeout"));
+        TriumvirProperties properties =
+                withoutValues(() -> binder.bindOrCreate("triumvir", Bindable.of(TriumvirProperties.class), strict));
         if (properties.replicas().isEmpty()) {
             throw new SetupException(
                     "triumvir.replicas is not set.",
@@ -52,7 +58,6 @@ public final class Settings {
         atLeast(0, pool.acquisitionTimeout().toMillis(), "pool.acquisition-timeout");
         atLeast(0, pool.maxLifetime().toMillis(), "pool.max-lifetime");
         atLeast(0, pool.leakTimeout().toMillis(), "pool.leak-timeout");
-        atLeast(0, pool.lockTimeout().toMillis(), "pool.lock-timeout");
         atLeast(1, properties.jms().maxConnections(), "jms.max-connections");
         atLeast(1, properties.jms().maxSessions(), "jms.max-sessions");
         properties.datasources().forEach((name, database) -> {
