@@ -1,6 +1,5 @@
 package dev.triumvir.spring;
 
-import dev.triumvir.spring.internal.pools.Turns;
 import dev.triumvir.xa.Saga;
 import dev.triumvir.xa.SagaWorkers;
 import dev.triumvir.xa.Transactor;
@@ -42,8 +41,6 @@ final class SagaLifecycle implements SmartLifecycle {
     private Transactor transactor() {
         PlatformTransactionManager manager = beans.getBean("transactionManager", PlatformTransactionManager.class);
         return (seconds, step) -> {
-            // The cluster paces the retries of a step, and this thread's last step may have been another one.
-            Turns.forgetConflict();
             TransactionTemplate template = new TransactionTemplate(manager);
             template.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
             template.setTimeout(seconds);

@@ -1,14 +1,12 @@
 package dev.triumvir.spring;
 
 import dev.triumvir.spring.internal.support.Narayana;
-import dev.triumvir.xa.Triumvir;
-import dev.triumvir.xa.internal.commit.Coordinator;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.function.Supplier;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.DefaultTransactionStatus;
@@ -25,15 +23,14 @@ class SavepointsTransactionManager extends TriumvirTransactionManager {
 
     private static final String SPRING_TEST = "org.springframework.test.context.transaction.TransactionContext";
 
-    private final Supplier<Triumvir> triumvir;
     /** The test's suspended transaction, by the application's transaction that runs in its place. */
     private final Map<Object, Object> suspended = new ConcurrentHashMap<>();
 
     private volatile Object ofTest;
     private volatile Object keyOfTest;
 
-    SavepointsTransactionManager(Supplier<Triumvir> triumvir) {
-        this.triumvir = triumvir;
+    SavepointsTransactionManager(ConfigurableListableBeanFactory beans) {
+        super(beans);
     }
 
     static boolean isWanted(List<String> replicas) {
@@ -100,7 +97,7 @@ class SavepointsTransactionManager extends TriumvirTransactionManager {
 
     private void rollBackDatabases() {
         try {
-            Coordinator.of.apply(triumvir.get()).restartOuterTransaction(this::isInTest);
+            coordinator.get().restartOuterTransaction(this::isInTest);
         } catch (SQLException e) {
             throw new IllegalTransactionStateException("Cannot roll back the work of the test", e);
         }

@@ -92,10 +92,10 @@ public final class TriumvirAutoConfiguration {
     @Bean
     @Primary
     @ConditionalOnMissingBean(name = "transactionManager")
-    JtaTransactionManager transactionManager(ListableBeanFactory beans, TriumvirProperties properties) {
+    JtaTransactionManager transactionManager(ConfigurableListableBeanFactory beans, TriumvirProperties properties) {
         JtaTransactionManager manager = SavepointsTransactionManager.isWanted(properties.replicas())
-                ? new SavepointsTransactionManager(() -> beans.getBean(Triumvir.class))
-                : new TriumvirTransactionManager();
+                ? new SavepointsTransactionManager(beans)
+                : new TriumvirTransactionManager(beans);
         BootVersions.customize(manager, beans);
         return manager;
     }

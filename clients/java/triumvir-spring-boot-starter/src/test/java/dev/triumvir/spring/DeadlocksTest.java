@@ -8,10 +8,14 @@ import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.PgBouncer;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.TriumvirException;
+import dev.triumvir.xa.internal.support.Worker;
 import java.sql.Connection;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiConsumer;
+import java.util.function.IntConsumer;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -20,12 +24,14 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** Callers enter two databases in both orders, and retry as an application does. */
 class DeadlocksTest {
     private static final int ATTEMPTS = 5;
 
     private final String table = "accounts" + Servers.nextNumber();
+    private BiConsumer<Shop, Runnable> transact = (shop, work) -> shop.transactions.required(work);
 
     @Test
     void withoutALimitALongWaitForALockOrAConnectionCommits() throws Exception {
@@ -124,6 +130,32 @@ class DeadlocksTest {
         }
     }
 
+    @Test
+    void theRetriesOfATemplateWithoutANameTakeTurns() throws Exception {
+        try (Shop shop = withLockTimeout()) {
+            var template = shop.context.getBean(TransactionTemplate.class);
+            transact = (any, work) -> template.executeWithoutResult(status -> work.run());
+            transfer(shop, 24, 2, "update " + table + " set n = n + 1");
+        }
+    }
+
+    @Test
+    void aSteadyLoadRecoversFromADeadlock() throws Exception {
+        try (Shop shop = withLockTimeout()) {
+            IntConsumer transfer = transfers(shop, 2, "update " + table + " set n = n + 1");
+            List<FutureTask<Integer>> tasks = new ArrayList<>();
+            for (int caller : IntStream.range(0, 64).toArray()) {
+                Thread.sleep(caller < 4 ? 0 : 500);
+                tasks.add(new FutureTask<>(() -> retry(shop, () -> transfer.accept(caller))));
+                new Thread(tasks.get(caller)).start();
+            }
+            for (FutureTask<Integer> task : tasks) {
+                task.get();
+            }
+            assertTransferred(shop, 64);
+        }
+    }
+
     @ParameterizedTest
     @CsvSource({"2s, 0, 50, 2s 2", "2s, 7s, 7, 7s 7", "2s, 2s, 2, 2s 2", "0s, 0, 50, 0 50"})
     void theLimitReplacesOnlyADefaultAndOnlyInATransaction(String limit, String postgres, int mariaDb, String inside) {
@@ -141,22 +173,36 @@ class DeadlocksTest {
         }
     }
 
+    private static Shop withLockTimeout() {
+        return Shop.builder()
+                .set("triumvir.pool.lock-timeout", "5s")
+                .set("triumvir.datasources.stock.init-sql", "set innodb_lock_wait_timeout = 50")
+                .start();
+    }
+
     private static String lockTimeout(Shop shop) {
         return shop.orders.queryForObject("show lock_timeout", String.class);
     }
 
     /** No caller goes on to its second database until {@code holders} are in their first, which is a deadlock. */
-    private void transfer(Shop shop, int callers, int holders, String sql) throws Exception {
+    private IntConsumer transfers(Shop shop, int holders, String sql) {
         List<JdbcTemplate> both = List.of(shop.orders, shop.stock);
         both.forEach(it -> it.execute("create table " + table + " as select 0 as n"));
         var entered = new AtomicInteger();
+        return caller -> {
+            both.get(caller % 2).update(sql);
+            entered.incrementAndGet();
+            Await.until("the other callers", () -> entered.get() >= holders);
+            Worker.sleep(20);
+            both.get(1 - caller % 2).update(sql);
+            Worker.sleep(20);
+        };
+    }
+
+    private void transfer(Shop shop, int callers, int holders, String sql) throws Exception {
+        IntConsumer transfer = transfers(shop, holders, sql);
         List<FutureTask<Integer>> tasks = IntStream.range(0, callers)
-                .mapToObj(caller -> new FutureTask<>(() -> retry(shop, () -> {
-                    both.get(caller % 2).update(sql);
-                    entered.incrementAndGet();
-                    Await.until("the other callers", () -> entered.get() >= holders);
-                    both.get(1 - caller % 2).update(sql);
-                })))
+                .mapToObj(caller -> new FutureTask<>(() -> retry(shop, () -> transfer.accept(caller))))
                 .toList();
         tasks.forEach(task -> new Thread(task).start());
         int attempts = 0;
@@ -165,16 +211,20 @@ class DeadlocksTest {
         }
 
         assertThat(attempts).isGreaterThan(callers);
-        for (JdbcTemplate database : both) {
+        assertTransferred(shop, callers);
+    }
+
+    private void assertTransferred(Shop shop, int callers) {
+        for (JdbcTemplate database : List.of(shop.orders, shop.stock)) {
             assertThat(database.queryForObject("select sum(n) from " + table, Integer.class)).isEqualTo(callers);
             database.execute("drop table " + table);
         }
     }
 
-    private static int retry(Shop shop, Runnable work) {
+    private int retry(Shop shop, Runnable work) {
         for (int attempt = 1; ; attempt++) {
             try {
-                shop.transactions.required(work);
+                transact.accept(shop, work);
                 return attempt;
             } catch (RuntimeException e) {
                 if (attempt == ATTEMPTS || TriumvirException.find(e).filter(TriumvirException::isTransient).isEmpty()) {

@@ -47,7 +47,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
     /** Runs the work in a new JTA transaction, and returns only if that has committed. */
     void transact(Run run, Consumer<Transaction> work) throws Exception {
         var own = new AtomicReference<Transaction>();
-        transactor.transact((int) (run.claimed.number("timeout_millis") / 1000 + 1), () -> {
+        Runnable step = () -> {
             Transaction transaction = triumvir.current();
             if (!own.compareAndSet(null, transaction)) {
                 throw new IllegalStateException("the transactor must not retry a step");
@@ -58,6 +58,10 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             if (!triumvir.findCurrent().equals(Optional.of(transaction))) {
                 throw new IllegalStateException("the step has suspended its transaction");
             }
+        };
+        run.beginTurn(triumvir.coordinator().turns, plan.kind()).run(() -> {
+            transactor.transact(run.secondsLeft(), step);
+            return null;
         });
         if (own.get() == null || !own.get().isCommitted()) {
             throw new IllegalStateException("the step's transaction was not committed");

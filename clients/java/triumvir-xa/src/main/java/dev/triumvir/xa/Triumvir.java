@@ -22,6 +22,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.function.Supplier;
 import javax.sql.XADataSource;
 
@@ -177,6 +178,21 @@ public final class Triumvir implements AutoCloseable {
             Log.warn("the outcome of " + id + " is unknown: " + decision.message());
         }
         return decision.outcome();
+    }
+
+    /**
+     * Runs the work once, and keeps its retries from meeting the same deadlock across databases again. If work with this
+     * name has lately waited in vain for a lock or a connection, it first waits for a turn, at most for a minute. The
+     * Spring Boot starter and the workers of sagas do this for you.
+     *
+     * @param name the same for all calls that run the same code
+     * @param work begins and ends one JTA transaction
+     * @throws Exception what the work throws. If it has waited in vain, and none of its transactions has begun to
+     *     commit, {@link TriumvirException#find} finds a transient error in it
+     */
+    public <T> T withTurns(String name, Callable<T> work) throws Exception {
+        Objects.requireNonNull(name, "name");
+        return coordinator.turns.beginCall(() -> name).run(work);
     }
 
     /**

@@ -27,8 +27,9 @@ class Routes {
         return meters;
     }
 
-    void add(@Observes Router router, Orders orders, Triumvir triumvir) {
+    void add(@Observes Router router, Orders orders, Transfers transfers, Triumvir triumvir) {
         get(router, "/order/:attempt/:actions", call -> order(orders, call));
+        get(router, "/transfer/:from/:to", call -> transfers.retry(call.pathParam("from"), call.pathParam("to")));
         get(router, "/abort", call -> triumvir.abort(call.queryParams().get("id")).name());
         get(router, "/meters", call -> meters.getMetersAsString());
     }

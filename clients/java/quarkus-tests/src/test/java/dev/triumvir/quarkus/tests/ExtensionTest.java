@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.internal.Await;
 import java.util.List;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
@@ -52,6 +53,29 @@ class ExtensionTest {
             pod.process().stop("TERM");
             assertThat(pod.process().log()).doesNotContain("enable-recovery");
             assertThat(pod.directory().toFile().list()).as("Narayana has no directory").containsExactly("pod0.log");
+        }
+    }
+
+    /** The transfers wait for a lock in one database, and for the only connection to the other. */
+    @Test
+    void collidingRetriesAllCommit() throws Exception {
+        try (var shop = new Shop("turns", SERVERS)) {
+            for (var database : SERVERS.databases()) {
+                database.execute("turns", "create table accounts as select 0 as n", "grant all on accounts to turns");
+            }
+            Pod pod = shop.start(
+                            "quarkus.datasource.plain.jdbc.acquisition-timeout=3s",
+                            "quarkus.datasource.stock.jdbc.new-connection-sql=set innodb_lock_wait_timeout = 3")
+                    .ready();
+
+            var answers = IntStream.range(0, 24)
+                    .mapToObj(caller -> pod.send(caller % 2 == 0 ? "/transfer/plain/stock" : "/transfer/stock/plain"))
+                    .toList();
+
+            assertThat(answers).map(answer -> answer.join().body()).containsOnly("committed");
+            for (var database : SERVERS.databases()) {
+                assertThat(database.query("turns", "select n from accounts")).containsExactly("24");
+            }
         }
     }
 

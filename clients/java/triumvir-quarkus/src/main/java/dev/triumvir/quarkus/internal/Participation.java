@@ -1,6 +1,7 @@
 package dev.triumvir.quarkus.internal;
 
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.commit.Turn;
 import io.agroal.api.AgroalDataSource;
 import io.agroal.api.transaction.TransactionAware;
 import io.agroal.pool.wrapper.ConnectionWrapper;
@@ -35,6 +36,8 @@ record Participation(String name, TransactionIntegration mode, io.agroal.api.tra
     @Override
     public TransactionAware getTransactionAware() throws SQLException {
         refuseIfDisabled();
+        // Agroal asks this before it waits for a connection.
+        Turn.uses(Pools.resourceName(name), null);
         return agroal.getTransactionAware();
     }
 

@@ -53,6 +53,10 @@ public final class Pools {
                 .get();
     }
 
+    static String resourceName(String dataSource) {
+        return DataSourceUtil.isDefault(dataSource) ? "default" : dataSource;
+    }
+
     private static Pools current() {
         return Arc.requireContainer().instance(Pools.class).get();
     }
@@ -60,9 +64,8 @@ public final class Pools {
     private void wrap(
             String name, AgroalConnectionPoolConfiguration given, AgroalConnectionPoolConfigurationSupplier pool) {
         AgroalConnectionFactoryConfiguration driver = given.connectionFactoryConfiguration();
-        String resource = DataSourceUtil.isDefault(name) ? "default" : name;
         wrapped.computeIfAbsent(name, key -> {
-            var source = (WrappedDataSource) triumvir.wrap(resource, new DriverConnector(name, driver));
+            var source = (WrappedDataSource) triumvir.wrap(resourceName(name), new DriverConnector(name, driver));
             return source.forPool(given.acquisitionTimeout());
         });
         var pings = new Pings();

@@ -8,14 +8,15 @@ import dev.triumvir.xa.TriumvirException;
 import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.commit.Turn;
 import dev.triumvir.xa.internal.jdbc.LockTimeout;
+import dev.triumvir.xa.internal.link.Failures;
 import jakarta.transaction.Status;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLTransientConnectionException;
 import java.time.Duration;
 import java.util.Collections;
-import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -46,7 +47,7 @@ public final class Deadlocks {
     private final Duration limit;
 
     /** When a transaction first asked for a connection, and how much time it had then. Zero means no timeout. */
-    private record Watch(Deadlocks owner, long start, long millis) {
+    private record Watch(long start, long millis) {
         /** Null if this thread's transaction has none, or may have committed. */
         static Watch current() {
             return switch (Narayana.registry().getTransactionStatus()) {
@@ -65,7 +66,7 @@ public final class Deadlocks {
 
         void explain(Exception error) {
             if (millis != 0 && hasPassed(timeout(), start)) {
-                error.addSuppressed(owner.conflict("the transaction has timed out", null));
+                error.addSuppressed(conflict("the transaction has timed out", null));
             }
         }
     }
@@ -100,12 +101,13 @@ public final class Deadlocks {
     Connection connect(String name, DataSource pool, Duration acquisitionTimeout) throws SQLException {
         long start = System.nanoTime();
         if (databases.size() > 1 && Narayana.isActive() && Watch.current() == null) {
-            WATCHES.put(BasicAction.Current(), new Watch(this, start, Narayana.remainingMillis()));
+            WATCHES.put(BasicAction.Current(), new Watch(start, Narayana.remainingMillis()));
         }
         Watch watch = Watch.current();
         if (watch == null) {
             return pool.getConnection();
         }
+        Turn.uses(name, null);
         if (watch.millis() != 0) {
             DEADLINE.set(watch.start() + watch.timeout().toNanos());
         }
@@ -173,21 +175,14 @@ public final class Deadlocks {
         if (watch == null) {
             return;
         }
-        if (LockTimeout.hasCaused(error) && (!limit.isZero() || hasPassed(SHORTEST_WAIT, watch.start()))) {
+        if (Failures.isLockTimeout(error) && (!limit.isZero() || hasPassed(SHORTEST_WAIT, watch.start()))) {
             error.addSuppressed(conflict("a statement has waited too long for a lock", null));
         }
         watch.explain(error);
     }
 
-    private TriumvirException conflict(String why, SQLException cause) {
-        Turns.need(() -> Coordinator.of.apply(triumvir).cluster.awaitTurn(outsideNames()));
+    private static TriumvirException conflict(String why, SQLException cause) {
+        Turn.blocked();
         return new TriumvirException(why, null, Outcome.ROLLED_BACK, true, cause);
-    }
-
-    private List<String> outsideNames() {
-        return triumvir.status().resources().stream()
-                .filter(resource -> databases.contains(resource.name()))
-                .flatMap(resource -> resource.outsideName().stream())
-                .toList();
     }
 }

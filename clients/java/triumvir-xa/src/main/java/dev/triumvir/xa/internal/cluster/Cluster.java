@@ -24,7 +24,6 @@ public final class Cluster {
     public static final int IDS_MAX = 1000;
 
     private static final String EXPIRED = "TV0004";
-    private static final long TURN_WAIT_MILLIS = 20_000;
     private static final long SILENCE_POLL_MILLIS = 20;
 
     /**
@@ -234,14 +233,16 @@ public final class Cluster {
         Log.quietly(() -> exchange.offer(settings.commitTimeout(), 0));
     }
 
-    /** Waits for a turn at these databases, and returns what ends it. A turn is only advice, so no answer matters. */
-    public Runnable awaitTurn(Collection<String> databases) {
-        String path = "/v1/turns/" + UUID.randomUUID();
-        Map<String, Object> body = Map.of("participants", databases, "wait_millis", TURN_WAIT_MILLIS);
-        var begin = new Exchange(replicas, "PUT", path, body, null, null);
-        var end = new Exchange(replicas, "DELETE", path, null, null, null);
-        Log.quietly(() -> begin.offer(settings.commitTimeout(), TURN_WAIT_MILLIS));
-        return () -> Log.quietly(() -> end.offer(settings.commitTimeout(), 0));
+    /** Asks one replica for a turn, once. The answer is empty after a refusal. */
+    public Json takeTurn(UUID id, Map<String, Object> body, long waitMillis) throws IOException {
+        var exchange = new Exchange(replicas, "PUT", "/v1/turns/" + id, body, null, null);
+        return exchange.offer(settings.commitTimeout(), waitMillis);
+    }
+
+    /** If the request fails, the turn lapses. */
+    public void endTurn(UUID id) {
+        var exchange = new Exchange(replicas, "DELETE", "/v1/turns/" + id, null, null, null);
+        Log.quietly(() -> exchange.offer(settings.commitTimeout(), 0));
     }
 
     /** The committed transactions that the resource has not confirmed. */

@@ -116,14 +116,16 @@ final class Exchange {
     }
 
     /** Sends the request to one replica, once. No answer and no failure says anything about that replica. */
-    void offer(Duration timeout, long extraMillis) throws IOException {
+    Json offer(Duration timeout, long extraMillis) throws IOException {
         int millis = (int) Math.max(1, timeout.toMillis() / SHARES + extraMillis);
         Replica replica = replicas.current();
         Access access = replicas.credentials().current();
         HttpConnection connection = replica.borrow(access.tls(), millis);
         boolean isAccepted = false;
         try {
-            isAccepted = connection.send(method, path, body, null, access.token(), millis).status() < 300;
+            Response response = connection.send(method, path, body, null, access.token(), millis);
+            isAccepted = response.status() < 300;
+            return isAccepted && response.document() != null ? response.document() : Json.EMPTY;
         } finally {
             if (isAccepted) {
                 replica.giveBack(connection);

@@ -47,6 +47,7 @@ public final class Coordinator {
     final Confirmations confirmations;
     public final SagaCalls sagaCalls;
     public final Timers timers = new Timers();
+    public final Turns turns = new Turns(this);
     /** Whether the drain has rolled back a branch at a broker. More of them could make dead letters. */
     volatile boolean isDrainingBrokers;
     /** Those that are not closed. */
@@ -104,6 +105,7 @@ public final class Coordinator {
                 resources.stream().filter(one -> one.name().equals(name)).findAny();
         boolean isClean = found.map(Resource::remove).orElse(true);
         if (found.isPresent() && resources.remove(found.get())) {
+            turns.databases.remove(name, found.get());
             settings.tell(listener -> listener.removed(name));
         }
         return isClean;
@@ -177,6 +179,11 @@ public final class Coordinator {
 
     public Optional<Transaction> find(Xid outer) {
         return Optional.ofNullable(open.get(key(outer)));
+    }
+
+    /** Whether this thread has a branch in an open transaction, which may be suspended. */
+    boolean hasBranchOfThread() {
+        return open.values().stream().anyMatch(Transaction::hasBranchOfThread);
     }
 
     /** Only one of a commit and a timeout gets the transaction. */

@@ -66,6 +66,9 @@ public final class Transaction {
 
     private long deadline;
     private volatile boolean isExpired;
+    /** Whether another thread has rolled it back, as Narayana's timer does. */
+    private volatile boolean isReaped;
+
     private volatile boolean isCommitting;
     private boolean isTwoPhase;
     private volatile boolean isCommitted;
@@ -174,6 +177,14 @@ public final class Transaction {
         return !branches.isEmpty();
     }
 
+    boolean hasBranchOfThread() {
+        return branches.stream().anyMatch(branch -> branch.belongsTo(Thread.currentThread()));
+    }
+
+    boolean hasTimedOut() {
+        return isExpired || isReaped;
+    }
+
     private void checkNew() {
         checkOpen();
         if (started > 0 || isIdKnown || !parts.all().isEmpty()) {
@@ -280,6 +291,7 @@ public final class Transaction {
             if (branches.stream().allMatch(isOwn)) {
                 ending.inTurn();
             } else {
+                isReaped = true;
                 ending.atOnce();
             }
         });
@@ -288,6 +300,7 @@ public final class Transaction {
     /** Narayana takes only XA_RB* for a rollback, and XAER_RMFAIL for an unknown outcome. */
     public void commit() throws XAException {
         coordinator.committing.add(id);
+        Turn.commits();
         beginCommit();
         try {
             complete(Outcome.COMMITTED, this::runProtocol);

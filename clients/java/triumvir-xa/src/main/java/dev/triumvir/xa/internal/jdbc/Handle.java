@@ -3,6 +3,7 @@ package dev.triumvir.xa.internal.jdbc;
 import dev.triumvir.xa.internal.commit.Member;
 import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.commit.Turn;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.InvocationHandler;
@@ -160,6 +161,10 @@ final class Handle {
                 throws Throwable {
             String name = method.getName();
             mayHaveLocalWork = false;
+            // Some prepared statements have no proxy.
+            if (!texts.isEmpty() || name.startsWith("prepare")) {
+                Turn.uses(member.resource.name(), transaction);
+            }
             if (target instanceof Connection
                     && (name.equals("commit")
                             || (name.equals("rollback") && arguments == null)

@@ -13,8 +13,6 @@ import javax.sql.XAConnection;
  * The limit is a setting of the session, so it costs no round trip while one transaction follows another.
  */
 public final class LockTimeout {
-    private static final String LOCK_NOT_AVAILABLE = "55P03";
-    private static final int LOCK_WAIT_TIMEOUT = 1205;
     private static final String IN_POSTGRES = "SELECT set_config('lock_timeout', '%2$s', false)"
             + " WHERE current_setting('lock_timeout')::interval = '%1$s ms'";
     private static final String IN_MARIADB =
@@ -36,10 +34,6 @@ public final class LockTimeout {
     public LockTimeout(XAConnection connection) throws SQLException {
         member = (Member) connection.getXAResource();
         link = (SqlLink) member.link;
-    }
-
-    public static boolean hasCaused(SQLException error) {
-        return LOCK_NOT_AVAILABLE.equals(error.getSQLState()) || error.getErrorCode() == LOCK_WAIT_TIMEOUT;
     }
 
     /** Call it before the pool lends the connection. Zero restores the default. */

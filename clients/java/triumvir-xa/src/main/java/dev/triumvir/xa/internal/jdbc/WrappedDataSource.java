@@ -33,6 +33,7 @@ public final class WrappedDataSource implements XADataSource {
     public static XADataSource register(Coordinator coordinator, String name, XADataSource source) {
         var standby = new Standby();
         Resource resource = coordinator.register(name, null, () -> SqlLink.open(source, standby));
+        coordinator.turns.databases.put(name, resource);
         return new WrappedDataSource(coordinator, resource, source, standby, () -> Duration.ZERO);
     }
 

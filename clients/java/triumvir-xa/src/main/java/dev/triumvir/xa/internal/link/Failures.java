@@ -3,7 +3,9 @@ package dev.triumvir.xa.internal.link;
 import dev.triumvir.xa.Outcome;
 import dev.triumvir.xa.TriumvirException;
 import java.sql.SQLException;
+import java.sql.SQLTransientConnectionException;
 import java.util.function.Predicate;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.transaction.xa.XAException;
 
@@ -12,6 +14,10 @@ public final class Failures {
     private static final int CAUSES_MAX = 10;
     private static final int DUPLICATE_ENTRY = 1062;
     private static final int DUPLICATE_ENTRY_WITH_KEY_NAME = 1586;
+    private static final String LOCK_NOT_AVAILABLE = "55P03";
+    private static final int LOCK_WAIT_TIMEOUT = 1205;
+    /** Agroal's error has no class and no code of its own. */
+    private static final Pattern AGROAL_TIMEOUT = Pattern.compile("(Sorry, a|A)cquisition timeout.*");
 
     private Failures() {}
 
@@ -65,6 +71,21 @@ public final class Failures {
     private static boolean isConflict(Exception error) {
         String state = sqlState(error);
         return state.equals("40001") || state.equals("40P01");
+    }
+
+    public static boolean isLockTimeout(SQLException error) {
+        return LOCK_NOT_AVAILABLE.equals(error.getSQLState()) || error.getErrorCode() == LOCK_WAIT_TIMEOUT;
+    }
+
+    /** Whether one of its causes has ended a wait for a lock or for a connection. */
+    public static boolean isBlocked(Throwable error) {
+        return anyCause(error, cause -> cause instanceof SQLException sql && (isLockTimeout(sql) || isPoolTimeout(sql)));
+    }
+
+    /** MariaDB's driver uses the same class for some errors of the server, which have a code. */
+    private static boolean isPoolTimeout(SQLException error) {
+        return (error instanceof SQLTransientConnectionException && error.getErrorCode() == 0)
+                || AGROAL_TIMEOUT.matcher(String.valueOf(error.getMessage())).matches();
     }
 
     /** Also inside the exception of a framework or of the transaction manager. */

@@ -5,6 +5,9 @@ import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.cluster.Released;
 import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
+import dev.triumvir.xa.internal.commit.Turn;
+import dev.triumvir.xa.internal.commit.Turns;
+import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
@@ -21,6 +24,7 @@ public final class Run {
     final Thread thread = Thread.currentThread();
 
     private final long level;
+    private final BooleanSupplier isStopping;
     private boolean isWorking = true;
     private long deadline;
     private Timers.Timer timer;
@@ -29,6 +33,7 @@ public final class Run {
 
     Run(Json claimed, Leases leases, BooleanSupplier isStopping) {
         this.claimed = claimed;
+        this.isStopping = isStopping;
         level = Released.level(claimed);
         id = Ids.checked(claimed.text("id"));
         heartbeats = new Heartbeats(this, leases, isStopping);
@@ -60,6 +65,23 @@ public final class Run {
     /** Whether its time ran out, or the cluster took it back, while it was working. */
     public boolean isAbandoned() {
         return isAbandoned;
+    }
+
+    /** Waits for a turn if its step needs one, for at most half of the time that it has left. */
+    public Turn beginTurn(Turns turns, String kind) {
+        return turns.beginStep(
+                () -> "saga " + kind + "/" + claimed.text("step"),
+                Duration.ofMillis(claimed.number("timeout_millis")).minus(age()).dividedBy(2),
+                () -> isAbandoned || isStopping.getAsBoolean());
+    }
+
+    /** The timeout for a transaction that begins now. It ends just after the attempt's time. */
+    public int secondsLeft() {
+        return (int) Math.max(0, claimed.number("timeout_millis") / 1000 - age().toSeconds()) + 1;
+    }
+
+    private Duration age() {
+        return Duration.ofNanos(System.nanoTime() - began);
     }
 
     /** The latest one. */
