@@ -2,8 +2,8 @@ package dev.triumvir.spring.internal.observe;
 
 import dev.triumvir.spring.internal.support.BootVersions;
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.InvocationHandler;
-import java.lang.reflect.Proxy;
 import java.util.Map;
 import java.util.Optional;
 import java.util.function.Supplier;
@@ -53,14 +53,9 @@ public final class HealthRegistrar implements ImportBeanDefinitionRegistrar {
             if (method.isDefault()) {
                 return InvocationHandler.invokeDefault(proxy, method, arguments);
             }
-            return switch (method.getName()) {
-                case "equals" -> proxy == arguments[0];
-                case "hashCode" -> System.identityHashCode(proxy);
-                case "toString" -> "Triumvir's health indicator";
-                default -> health(method.getReturnType(), reports.get());
-            };
+            return health(method.getReturnType(), reports.get());
         };
-        return Proxy.newProxyInstance(type.getClassLoader(), new Class<?>[] {type}, handler);
+        return Proxies.create(type.getClassLoader(), "Triumvir's health indicator", handler, type);
     }
 
     private static Object health(Class<?> type, HealthReport report) throws ReflectiveOperationException {
