@@ -16,7 +16,9 @@ import java.util.Deque;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.locks.LockSupport;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
@@ -38,7 +40,10 @@ public final class TestServer
         implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback, AutoCloseable {
     /** With an address after it, the system property that makes the starter use savepoints. */
     private static final String SAVEPOINTS = "dev.triumvir.junit.savepoints.";
+    /** With an address and a slash after it, it makes workers count the commits of steps in the properties below it. */
+    private static final String STEPS = "dev.triumvir.junit.steps.";
 
+    private static final Duration POLL = Duration.ofMillis(5);
     private static final Pattern READY = Pattern.compile("\"http\":\"([^\"]+)\"");
     private static final Pattern NOW = Pattern.compile("\"now_millis\":\\s*(\\d+)");
 
@@ -90,9 +95,38 @@ public final class TestServer
      * Moves the clock of the sagas from timer to timer, lets the workers finish at each, and returns the new time.
      *
      * @param kinds the kinds of sagas whose steps it waits for. Without any, it waits for all
-     * @throws IllegalStateException if a step stays due for longer than the {@linkplain Builder#patience patience}
+     * @throws IllegalStateException if the workers make no progress for the {@linkplain Builder#patience patience}
      */
     public Instant advance(Duration time, String... kinds) {
+        // A step's synchronizations run after its commit, and can start or signal sagas.
+        for (Duration left = time; ; left = Duration.ZERO) {
+            long ended = commits("ended", kinds);
+            Instant now = moveClock(left, kinds);
+            long begun = commits("begun", kinds);
+            if (begun == ended) {
+                return now;
+            }
+            long deadline = System.nanoTime() + patience.toNanos();
+            while (commits("ended", kinds) < begun) {
+                if (System.nanoTime() - deadline >= 0) {
+                    throw new IllegalStateException("the commit of a step, or code that runs after it, does not end");
+                }
+                LockSupport.parkNanos(POLL.toNanos());
+            }
+        }
+    }
+
+    private long commits(String event, String... kinds) {
+        String prefix = STEPS + replicas() + "/" + event + "/";
+        Stream<String> names = kinds.length == 0 ? properties(prefix) : Stream.of(kinds).map(prefix::concat);
+        return names.mapToLong(name -> Long.getLong(name, 0)).sum();
+    }
+
+    private static Stream<String> properties(String prefix) {
+        return System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith(prefix));
+    }
+
+    private Instant moveClock(Duration time, String... kinds) {
         String only = kinds.length == 0 ? "" : ", \"kinds\": [\"" + String.join("\", \"", kinds) + "\"]";
         String answer = post("{\"advance_millis\": %s, \"wait_millis\": %s%s}"
                 .formatted(time.toMillis(), patience.toMillis(), only));
@@ -138,12 +172,14 @@ public final class TestServer
         String address = find(READY, child.log()).orElseThrow();
         System.setProperty(Deployment.MARK + address, "true");
         System.setProperty(SAVEPOINTS + address, Boolean.toString(savepoints));
+        System.setProperty(STEPS + address + "/", "true");
         return new Running(scratch, child, address);
     }
 
     private static void stop(Running server) {
         System.clearProperty(Deployment.MARK + server.address());
         System.clearProperty(SAVEPOINTS + server.address());
+        properties(STEPS + server.address() + "/").forEach(System::clearProperty);
         server.child().stop("TERM");
         server.scratch().close();
     }
@@ -203,7 +239,7 @@ public final class TestServer
             return this;
         }
 
-        /** How long {@link TestServer#advance} waits for the workers, 10 minutes at most. Default: 30 seconds. */
+        /** How long {@link TestServer#advance} waits without progress, 10 minutes at most. Default: 30 seconds. */
         public Builder patience(Duration patience) {
             this.patience = patience;
             return this;

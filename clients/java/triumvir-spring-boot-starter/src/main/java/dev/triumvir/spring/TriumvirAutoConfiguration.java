@@ -101,7 +101,13 @@ public final class TriumvirAutoConfiguration {
     }
 
     @Bean
-    SagaLifecycle triumvirSagaLifecycle(ListableBeanFactory beans) {
+    SagaLifecycle triumvirSagaLifecycle(ListableBeanFactory beans, TriumvirProperties properties) {
+        if (SavepointsTransactionManager.isWanted(properties.replicas())
+                && !(beans.getBean("transactionManager") instanceof SavepointsTransactionManager)) {
+            throw new SetupException(
+                    "The TestServer has savepoints(), but steps would commit through your bean transactionManager.",
+                    "Leave that bean out of this test: the starter brings its own.");
+        }
         return new SagaLifecycle(beans);
     }
 

@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.TestServer;
+import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.xa.Saga;
 import dev.triumvir.xa.SagaStatus;
 import dev.triumvir.xa.StepRefusedException;
@@ -28,7 +29,9 @@ import org.springframework.test.context.DynamicPropertySource;
 import org.springframework.test.context.transaction.AfterTransaction;
 import org.springframework.test.context.transaction.TestTransaction;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.jta.JtaTransactionManager;
 
 /** Tests that Spring rolls back. All use the same keys, so each also shows that the others have left nothing. */
 @SpringBootTest(classes = {Shop.Application.class, SavepointsTest.Sagas.class})
@@ -141,6 +144,34 @@ class SavepointsTest {
             assertThat(ids(orders, "orders")).containsExactly(FIRST);
             assertThat(ids(stock, "stock")).containsExactly(FIRST);
         }
+    }
+
+    @Test
+    void theApplicationMaySetAnIsolationLevel() {
+        insert(orders, "orders", FIRST);
+        transactions.required(() -> {
+            orders.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE");
+            orders.update("set transaction read write, isolation level repeatable read;", statement -> {});
+            insert(orders, "orders", SECOND);
+        });
+        stock.execute("set transaction isolation level read committed");
+
+        assertThat(ids(orders, "orders")).containsExactly(FIRST, SECOND);
+    }
+
+    static class OwnManager {
+        @Bean
+        JtaTransactionManager transactionManager() {
+            return new JtaTransactionManager(Narayana.userTransaction(), Narayana.manager());
+        }
+    }
+
+    @Test
+    @Transactional(propagation = Propagation.NOT_SUPPORTED)
+    void aManagerWithoutSavepointsFailsTheStart() {
+        Shop.Builder shop = Shop.builder().unset("triumvir.tls").set("triumvir.replicas", server.replicas());
+
+        assertThatThrownBy(() -> shop.with(OwnManager.class).run().close()).hasStackTraceContaining("would commit");
     }
 
     @Test

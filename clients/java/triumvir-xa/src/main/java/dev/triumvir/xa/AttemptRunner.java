@@ -47,6 +47,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
     /** Runs the work in a new JTA transaction, and returns only if that has committed. */
     void transact(Run run, Consumer<Transaction> work) throws Exception {
         var own = new AtomicReference<Transaction>();
+        var endCommit = new AtomicReference<Runnable>(() -> {});
         Runnable step = () -> {
             Transaction transaction = triumvir.current();
             if (!own.compareAndSet(null, transaction)) {
@@ -58,10 +59,15 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             if (!triumvir.findCurrent().equals(Optional.of(transaction))) {
                 throw new IllegalStateException("the step has suspended its transaction");
             }
+            endCommit.set(triumvir.coordinator().testSteps.beginCommit(plan.kind()));
         };
         run.beginTurn(triumvir.coordinator().turns, plan.kind()).run(() -> {
-            transactor.transact(run.secondsLeft(), step);
-            return null;
+            try {
+                transactor.transact(run.secondsLeft(), step);
+                return null;
+            } finally {
+                endCommit.get().run();
+            }
         });
         if (own.get() == null || !own.get().isCommitted()) {
             throw new IllegalStateException("the step's transaction was not committed");

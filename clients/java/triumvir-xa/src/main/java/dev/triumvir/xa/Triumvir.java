@@ -13,6 +13,7 @@ import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.jdbc.WrappedDataSource;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
+import dev.triumvir.xa.internal.support.TestSteps;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.file.Path;
@@ -395,7 +396,7 @@ public final class Triumvir implements AutoCloseable {
                     owedInterval,
                     listener,
                     traceparent);
-            return new Triumvir(new Coordinator(settings, addresses), enlister);
+            return new Triumvir(new Coordinator(settings, addresses, new TestSteps(replicas)), enlister);
         }
 
         private static Duration checked(String setting, Duration value) {

@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -39,6 +40,27 @@ class ClockTest {
         assertThat(bills).hasSize(12);
         assertThat(Duration.between(bills.get(0), bills.get(11)).toDays()).isEqualTo(330);
         assertThat(subscription.find("ada").orElseThrow().state()).isEqualTo(SagaStatus.State.DONE);
+    }
+
+    @Test
+    void itWaitsForWhatRunsAfterTheCommitOfAStep() {
+        Saga saga = server.closeAfterTest(Scenario.owner(server.replicas()).build())
+                .saga("order")
+                .lease(SagaScenario.LONG)
+                .step("ship", SagaScenario.NOTHING)
+                .build();
+        var ended = new AtomicInteger();
+        server.closeAfterTest(saga.work((seconds, step) -> {
+            SagaScenario.transactStep(seconds, step);
+            Thread.sleep(1000);
+            if (ended.incrementAndGet() == 1) {
+                saga.start("second", null);
+            }
+        }));
+        saga.start("first", null);
+
+        server.settle();
+        assertThat(ended).hasValue(2);
     }
 
     @Test

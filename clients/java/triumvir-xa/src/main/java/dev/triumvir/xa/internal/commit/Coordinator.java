@@ -16,6 +16,7 @@ import dev.triumvir.xa.internal.recovery.Instance;
 import dev.triumvir.xa.internal.recovery.Resource;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Settings;
+import dev.triumvir.xa.internal.support.TestSteps;
 import dev.triumvir.xa.internal.support.Worker;
 import java.sql.SQLException;
 import java.util.HashSet;
@@ -46,6 +47,7 @@ public final class Coordinator {
     public final Ids ids;
     final Confirmations confirmations;
     public final SagaCalls sagaCalls;
+    public final TestSteps testSteps;
     public final Timers timers = new Timers();
     public final Turns turns = new Turns(this);
     /** Whether the drain has rolled back a branch at a broker. More of them could make dead letters. */
@@ -67,8 +69,9 @@ public final class Coordinator {
     private volatile boolean isDraining;
     private volatile boolean isClosed;
 
-    public Coordinator(Settings settings, Replicas replicas) {
+    public Coordinator(Settings settings, Replicas replicas, TestSteps testSteps) {
         this.settings = settings;
+        this.testSteps = testSteps;
         cluster = new Cluster(replicas, settings);
         ids = new Ids(cluster, settings);
         // After a restore, the time for new ids has jumped ahead.
@@ -207,6 +210,8 @@ public final class Coordinator {
         test.enter();
         try {
             resources.forEach(resource -> resource.pooled().all().forEach(Runnable::run));
+            // One from before the first test has real connections.
+            open.values().forEach(transaction -> transaction.doom("a test with savepoints has begun or ended"));
             test.rollBack();
         } finally {
             test.leave();

@@ -13,6 +13,7 @@ import java.sql.Statement;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.regex.Pattern;
 import javax.sql.XAConnection;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
@@ -23,6 +24,8 @@ import javax.transaction.xa.XAResource;
  */
 final class Savepoints extends Guard {
     private static final AtomicLong NAMES = new AtomicLong();
+    private static final Pattern SETS_ISOLATION =
+            Pattern.compile("(?i)\\s*set\\s+transaction\\s[\\w\\s,]*(?:isolation|deferrable)[\\w\\s,]*;?\\s*");
 
     private final OuterTransaction outer;
     private final SqlLink real;
@@ -123,17 +126,17 @@ final class Savepoints extends Guard {
                 return run(real.handle, method, arguments);
             }
             default -> {
+                screen(method, arguments);
                 Object result = Proxies.forward(real.handle, method, arguments);
-                return result instanceof Statement ? watched(result, method, arguments) : result;
+                return result instanceof Statement ? watched(result) : result;
             }
         }
         return null;
     }
 
-    private Object watched(Object statement, Method creator, Object[] given) throws SQLException {
-        refuseEnd(creator, given);
+    private Object watched(Object statement) {
         return Proxies.like(statement, (self, method, arguments) -> {
-            refuseEnd(method, arguments);
+            screen(method, arguments);
             if (method.getName().startsWith("execute")) {
                 return run(statement, method, arguments);
             }
@@ -141,12 +144,18 @@ final class Savepoints extends Guard {
         });
     }
 
-    private void refuseEnd(Method method, Object[] arguments) throws SQLException {
+    /** Refuses SQL that would end the outer transaction, and replaces SQL that would set its isolation level. */
+    private void screen(Method method, Object[] arguments) throws SQLException {
         if (arguments != null
                 && arguments[0] instanceof String sql
-                && method.getName().matches("prepare.*|execute.*|addBatch")
-                && real.guard().endsBranch(sql)) {
-            throw fail(new SQLException(real.guard().endings() + " would end the test's transaction", "2D000"));
+                && method.getName().matches("prepare.*|execute.*|addBatch")) {
+            if (real.guard().endsBranch(sql)) {
+                throw fail(new SQLException(real.guard().endings() + " would end the test's transaction", "2D000"));
+            }
+            if (SETS_ISOLATION.matcher(sql).matches()) {
+                arguments[0] =
+                        real instanceof PostgresLink ? "DO 'BEGIN END'" : real instanceof MariaDbLink ? "DO 0" : sql;
+            }
         }
     }
 

@@ -74,12 +74,19 @@ public final class WrappedDataSource implements XADataSource {
         SqlLink link = outer == null
                 ? openInTime(loginLimit.get())
                 : Savepoints.open(outer, resource, () -> openInTime(loginLimit.get()));
+        XAConnection connection;
         try {
-            return WrappedConnection.of(coordinator, resource, link);
+            connection = WrappedConnection.of(coordinator, resource, link);
         } catch (RuntimeException e) {
             link.destroy();
             throw e;
         }
+        if (outer == null && coordinator.outerTransaction().isPresent()) {
+            // A test has begun during the login, and its work on this connection would commit.
+            connection.close();
+            return getXAConnection();
+        }
+        return connection;
     }
 
     /** Nothing can stop a driver's login, so it runs in a thread that may be left behind. */
