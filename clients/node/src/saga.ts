@@ -117,7 +117,7 @@ export class Saga<Input = unknown, D = Databases> {
         state.require(`the start of ${this.kind}`, () => {
           state.checkOwn("start");
           state.checkNotLocal("start a saga");
-          state.errands.starts.push(checked());
+          state.starts.push(checked());
           state.additions++;
         });
       } else {

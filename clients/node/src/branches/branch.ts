@@ -77,6 +77,11 @@ export abstract class Branch {
     this.held.promise.catch(ignore);
   }
 
+  /** `entry` under the name that the branches of all copies of the package have. */
+  get visit(): Entry {
+    return this.entry;
+  }
+
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;

@@ -10,7 +10,7 @@ const ENDED =
 
 /** What the fake does in place of the table of `once`, of PREPARE, and of a mock's outbox. */
 export interface StandIn {
-  takeMessage(entry: Entry): void;
+  claim(entry: Entry): void;
   hold(entry: Entry, branch?: Branch): void;
   keepRow(at: string, part: string): Promise<void>;
 }
@@ -41,6 +41,8 @@ export interface Save {
 /** Whether a transaction can still commit, and why not. Its branches know no more of it. */
 export class Fate {
   phase: "open" | "committing" | "committed" | "aborted" | "unknown" = "open";
+  /** Whether its branches take their connections in `toOpen`. */
+  readonly marksConnections = true;
   /** Whether another service commits it. */
   isForeign = false;
   /** The objects of ORMs that it has saved, and the attempts before it. */

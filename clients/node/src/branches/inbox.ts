@@ -58,7 +58,7 @@ export function countAbort(key: Key): void {
 
 /** Makes the branch the holder of its message, or throws `AlreadyDone`. */
 export async function takeMessage(branch: Branch): Promise<void> {
-  const { state, participant, once, insideOnce } = branch.entry;
+  const { state, participant, once, insideOnce } = branch.visit;
   const key = once ?? insideOnce;
   const inbox = key && branch.inbox(key);
   if (!inbox) return;

@@ -47,7 +47,8 @@ export function refuseStray(): void {
 /** The error for a statement on a connection that the application has taken before the transaction. That may only read. */
 export function earlierWrite(sql: unknown): Error | undefined {
   const state = around();
-  return state && !onlyReads(sql) ? state.refuse(EARLIER) : undefined;
+  // A copy of ebf3a2f2 does not tell which connections its branches take.
+  return state?.marksConnections && !onlyReads(sql) ? state.refuse(EARLIER) : undefined;
 }
 
 export function refuseEarlierWrite(sql: unknown): void {

@@ -20,10 +20,8 @@ export interface Source {
 export interface Lender {
   /** Whether it is one connection, which the application can also reach without the handle. */
   isSingle?: boolean;
-  /** Returns the caller's block, to which a query past the handle goes. Without this method, that is refused. */
-  routes?(): { isOpen: boolean; lend(): Native } | undefined;
-  /** Returns the handle on whose behalf a library is asking for a connection. */
-  lent?(): Native;
+  /** Whether a query past the handle goes to the caller's block. Otherwise it is refused. */
+  routes?: boolean;
   /** The connection's own methods, if they are replaced. */
   originals?: Record<string, Method>;
   acquire(): Promise<Native>;

@@ -1,15 +1,17 @@
 // Takes connections from pools, and wraps their public methods, so that no query inside a transaction commits by itself.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { promisify } from "node:util";
+import type { Branch } from "../branches/branch";
 import type { Method, Native } from "../branches/driver";
 import { SHARED, STRAY } from "../branches/mistakes";
-import { around } from "../branches/scopes";
+import { around, scopes } from "../branches/scopes";
 import type { Lender } from "../branches/source";
 import { bound, outside } from "../common/context";
 import { NotPrepared } from "../common/errors";
 import { shared } from "../common/shared";
 import { ignore } from "../common/waiting";
-import { IS_HANDLE, owners, type Wire } from "./native";
+import { IS_HANDLE, type NativeSession, owners, type Wire } from "./native";
 import { pg } from "./pg";
 import { noteTaken } from "./taken";
 
@@ -22,16 +24,37 @@ export interface Pool {
 /** The pools and connections whose methods are wrapped. */
 export const lenders = shared("lenders", () => new WeakMap<object, Lender>());
 
+/** One call of a handle, whose library asks the pool or connection `core` for what the handle has already. */
+export interface Lent {
+  core: object;
+  handle?: Native;
+}
+
+export const lent = shared("lent connections", () => new AsyncLocalStorage<Lent | undefined>());
+
+function lentBy(lender: Lender): Native {
+  const loan = lent.getStore();
+  return loan && lenders.get(loan.core) === lender ? loan.handle : undefined;
+}
+
+/** The caller's block on this lender, if that routes. A registered database never does. */
+function blockOn(lender: Lender): { isOpen: boolean; lend(): Native } | undefined {
+  if (!lender.routes) return undefined;
+  const isOwn = (branch?: Branch) => branch && lenders.get(branch.source.origin) === lender && !branch.visit.isRegistered;
+  const branch = scopes().find(({ branch }) => isOwn(branch))?.branch;
+  return branch && { isOpen: branch.gate.isOpen, lend: (branch.session as NativeSession).lend };
+}
+
 /** Gives the caller the connection of its block, or an error, or outside a transaction whatever `usual` gives. */
 function route(lender: Lender, wire: Wire, usual: (callback: Method) => void, callback: Method): void {
-  const [own, state] = [lender.lent?.(), around()];
+  const [own, state] = [lentBy(lender), around()];
   if (own) return callback(undefined, own, own.release);
   const take: Method = (error, connection, ...rest) => {
     if (!error) noteTaken(connection, wire);
     callback(error, connection, ...rest);
   };
   if (!state) return usual(bound(take));
-  const block = lender.routes?.();
+  const block = blockOn(lender);
   if (block?.isOpen) {
     const handle = block.lend();
     callback(undefined, handle, handle.release);
@@ -57,10 +80,10 @@ export const pgPool: Pool = {
     const promised = promisify(routed);
     pool.connect = (callback?: Method) => (callback ? routed(callback) : promised());
     pool.query = (...args: unknown[]) => {
-      const [own, state] = [lender.lent?.(), around()];
+      const [own, state] = [lentBy(lender), around()];
       if (own) return own.query(...args);
       if (!state || state.phase === "committing") return query(...args);
-      const block = lender.routes?.();
+      const block = blockOn(lender);
       return block ? block.lend().query(...args) : pg.fail(args, state.refuse(STRAY), state);
     };
     // The pool drops an idle connection that is lost. Without a listener, it would also end the process.
@@ -81,8 +104,8 @@ export const mysqlPool: Pool = {
     // The pool would hide the callback in a command.
     pool.query = (...args: unknown[]) => {
       if (typeof args.at(-1) !== "function") return query(...args);
-      const block = around() && lender.routes?.();
-      const handle = lender.lent?.() ?? (block?.isOpen && block.lend());
+      const block = around() && blockOn(lender);
+      const handle = lentBy(lender) ?? (block?.isOpen && block.lend());
       return handle ? handle.query(...args) : query(...args);
     };
     // This can call `getConnection` for somebody who waits.
@@ -108,7 +131,7 @@ export const single: Pool = {
     const originals = (lender.originals = Object.fromEntries(names.map((name) => [name, connection[name]])));
     for (const name of names) {
       connection[name] = (...args: Native[]) => {
-        const [handle, state] = [lender.lent?.() ?? lender.routes?.()?.lend(), around()];
+        const [handle, state] = [lentBy(lender) ?? blockOn(lender)?.lend(), around()];
         if (handle) return handle[name](...args);
         if (state) return wire.fail(args, state.refuse(STRAY), state);
         if (owners.has(connection)) return wire.fail(args, new NotPrepared(SHARED));

@@ -126,7 +126,7 @@ class FakeCluster extends Cluster implements StandIn {
     this.sagas = new FakeSagas(fake.started);
   }
 
-  takeMessage({ once, state, participant }: Entry): void {
+  claim({ once, state, participant }: Entry): void {
     if (!once) return;
     if (this.fake.received.has(once.join(" "))) throw new AlreadyDone(...once);
     const holder = this.holders.get(once.join(" "));
@@ -182,7 +182,7 @@ class FakeCluster extends Cluster implements StandIn {
     this.held.delete(id);
     this.outcomes.set(id, "committed");
     for (const { entry } of held) if (entry.once) this.fake.received.set(entry.once.join(" "), id);
-    for (const { name, input } of state.errands.starts) this.sagas.start(name, JSON.parse(input));
+    for (const { name, input } of state.starts) this.sagas.start(name, JSON.parse(input));
     for (const signal of this.boundTo(id).signals) this.sagas.signal(signal, true);
     this.bound.delete(id);
     if (!state.step?.isCall) this.fake.committed.push(transaction);

@@ -1,20 +1,10 @@
 // Only a block with Drizzle as its argument gets a copy on one connection. A registered one opens its own transaction.
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import type { Native } from "../branches/driver";
-import type { Lender } from "../branches/source";
-import { shared } from "../common/shared";
 import { ignore } from "../common/waiting";
 import { observed, type Sender } from "../drivers/builders";
+import { type Lent, lent } from "../drivers/lenders";
 import type { Shape } from "../drivers/shapes";
-
-/** One call of a handle, whose library asks the pool or connection `core` for what the handle has already. */
-interface Lent {
-  core: object;
-  handle?: Native;
-}
-
-const lent = shared("lent connections", () => new AsyncLocalStorage<Lent | undefined>());
 
 /** Until `work` has settled, its queries at `core` go to `handle`. Without `loan`, no query does. */
 async function lending<R>(loan: Lent | undefined, work: () => R): Promise<Awaited<R>> {
@@ -26,11 +16,7 @@ async function lending<R>(loan: Lent | undefined, work: () => R): Promise<Awaite
 }
 
 /** Returns `Shape.wrap` for a Drizzle on the pool or connection `below`. */
-export function drizzleWrap(db: Native, below: Shape, lender: Lender): Shape["wrap"] {
-  lender.lent = () => {
-    const loan = lent.getStore();
-    return loan?.core === below.core ? loan?.handle : undefined;
-  };
+export function drizzleWrap(db: Native, below: Shape): Shape["wrap"] {
   return (lend) => {
     const handle = lend();
     return onConnection(db.$primary ?? db, below.core, handle, below.wrap(() => handle));

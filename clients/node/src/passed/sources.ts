@@ -1,12 +1,11 @@
 // Finds the driver for what the application passes to a block.
 
 import { SHARED } from "../branches/mistakes";
-import { scopes } from "../branches/scopes";
-import type { Lender, Source } from "../branches/source";
+import type { Source } from "../branches/source";
 import { NotPrepared } from "../common/errors";
 import { shared } from "../common/shared";
 import { lenders, single } from "../drivers/lenders";
-import { IS_HANDLE, nativeDriver, type NativeSession } from "../drivers/native";
+import { IS_HANDLE, nativeDriver } from "../drivers/native";
 import { guardedLender, shapeOf } from "../drivers/shapes";
 import { drizzleWrap } from "./drizzle";
 
@@ -27,7 +26,7 @@ const warnings = shared("warnings", () => new Set<string>());
 export function managed<D extends object>(database: D): D {
   const shape = shapeOf(database);
   if (!shape) throw new TypeError(NO_ARGUMENT);
-  startRouting(guardedLender(shape));
+  guardedLender(shape).routes = true;
   if (!warnings.has(ROUTES)) process.emitWarning(ROUTES, "TriumvirWarning");
   warnings.add(ROUTES);
   return database;
@@ -44,17 +43,9 @@ export function sourceOf(database: object, mayBeMock: boolean): Source | undefin
     if (shape.pool !== single) {
       throw new TypeError("wrap the pool in `guarded(…)` or `managed(…)` where you create it, or register it");
     }
-    startRouting(guardedLender(shape));
+    guardedLender(shape).routes = true;
   }
   const lender = guardedLender(shape);
-  const wrap = Object(database).$client ? drizzleWrap(database, shape, lender) : shape.wrap;
+  const wrap = Object(database).$client ? drizzleWrap(database, shape) : shape.wrap;
   return { driver: nativeDriver(shape.wire, lender, wrap), origin: shape.core, lender };
-}
-
-/** From now on, a query past the handle goes to the caller's block, unless that is at a registered database. */
-function startRouting(lender: Lender): void {
-  lender.routes = () => {
-    const branch = scopes().find(({ branch }) => branch?.source.lender === lender && !branch.entry.isRegistered)?.branch;
-    return branch && { isOpen: branch.gate.isOpen, lend: (branch.session as NativeSession).lend };
-  };
 }

@@ -60,14 +60,14 @@ export function signalIn(
       state.checkNotLocal("send a signal");
       return checked();
     });
-    if (defers(state, signal)) state.errands.signals.push(signal);
+    if (defers(state, signal)) state.signals.push(signal);
     else await sendFromStep(state, signal, abort);
     state.additions++;
   });
 }
 
 /** A signal must not overtake what already waits for the commit. */
-function defers({ step, errands: { starts, signals } }: State, { saga, fields }: Signal): boolean {
+function defers({ step, starts, signals }: State, { saga, fields }: Signal): boolean {
   if (!step || "start" in fields) return true;
   return starts.some(({ name }) => name === saga) || signals.some((one) => one.saga === saga);
 }
@@ -76,8 +76,8 @@ function defers({ step, errands: { starts, signals } }: State, { saga, fields }:
 async function sendFromStep(state: State, signal: Signal, abort = state.signal): Promise<void> {
   const { cluster, id } = state;
   state.running.push(SIGNAL);
-  const sent = Promise.resolve(state.errands.sending).then(() => cluster.signal(signal, id, abort));
-  state.errands.sending = sent.catch(ignore);
+  const sent = Promise.resolve(state.sending).then(() => cluster.signal(signal, id, abort));
+  state.sending = sent.catch(ignore);
   try {
     await sent;
   } catch (error) {

@@ -9,6 +9,7 @@ import { finished } from "../common/checks";
 import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../common/errors";
 import { abortable, briefly, onAbort } from "../common/waiting";
 import { prepareAll } from "./entry";
+import { sendErrands } from "./errands";
 import type { Registry } from "./holdings";
 import type { State } from "./state";
 import { Transaction } from "./transaction";
@@ -80,11 +81,11 @@ async function commit(state: State, signal?: AbortSignal): Promise<void> {
   const branches = state.holdings.entered();
   let prepared: Promise<void> | undefined;
   let isRequested = false;
-  const hasSagas = state.errands.starts.length + state.errands.signals.length > 0;
+  const hasSagas = state.starts.length + state.signals.length > 0;
   state.mayBeBound ||= hasSagas;
   try {
     // The cluster waits only briefly for the request that follows a PREPARE.
-    const isAwaited = hasSagas && (await state.errands.send(state, signal));
+    const isAwaited = hasSagas && (await sendErrands(state, signal));
     if (branches.length) await abortable((prepared = prepareAll(state, branches, state.isPrompt)), signal);
     // Only a request with `step` commits without parts.
     if (isAwaited && !state.parts.size) state.result ??= "null";

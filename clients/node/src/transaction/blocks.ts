@@ -49,7 +49,7 @@ export function checkedEntry(state: State, participant: string, options: AtOptio
 /** Without a branch, the database is a mock. */
 export async function receive(entry: Entry, branch?: Branch): Promise<void> {
   const { standIn } = entry.state.cluster;
-  if (standIn) standIn.takeMessage(entry);
+  if (standIn) standIn.claim(entry);
   else if (branch && (entry.once || entry.insideOnce)) await takeMessage(branch);
 }
 

@@ -37,7 +37,7 @@ export async function enter<R>(
   held.running++;
   let isRecoverable = false;
   try {
-    await (held.lastBegin = held.lastBegin.then(() => begin(state, held, entry)));
+    await (held.turn = held.turn.then(() => begin(state, held, entry)));
     state.checkOpen();
     isRecoverable = options.savepoint === true;
     const result = await state.race(run(held, work, isRecoverable)).finally(() => held.running--);
@@ -60,7 +60,7 @@ export async function enter<R>(
 }
 
 function isOfEntry({ branch, isMock }: ReturnType<typeof scopes>[number]): boolean {
-  return Boolean(branch?.entry.isRegistered ?? isMock);
+  return Boolean(branch?.visit.isRegistered ?? isMock);
 }
 
 async function begin(state: State, held: Held, entry: Entry): Promise<void> {
@@ -70,22 +70,22 @@ async function begin(state: State, held: Held, entry: Entry): Promise<void> {
     await branch?.begin();
     if (branch?.session.afterBegin) await branch.gate.block(() => branch.session.afterBegin?.());
     held.hasBegun = true;
-  } else if (isolation && isolation !== (held.entry.isolation ?? held.branch?.isolation.toLowerCase())) {
+  } else if (isolation && isolation !== (held.visit.isolation ?? held.branch?.isolation.toLowerCase())) {
     throw new NotPrepared(`${participant}: only the first block can set the isolation level, and this one has another`);
-  } else if (lock?.some((statement) => !held.entry.lock?.includes(statement))) {
+  } else if (lock?.some((statement) => !held.visit.lock?.includes(statement))) {
     throw new NotPrepared(`${participant}: only the first block can have the option \`lock\``);
   }
   if (!once) return;
-  held.entry.once = once;
-  await receive(held.entry, held.branch);
+  held.visit.once = once;
+  await receive(held.visit, held.branch);
 }
 
 function run<R>(
-  { branch, database, entry }: Held,
+  { branch, database, visit }: Held,
   work: (handle: unknown) => R,
   savepoint: boolean,
 ): Promise<Awaited<R>> {
-  if (!branch) return inside({ state: entry.state, isMock: true }, () => finished(work, database));
+  if (!branch) return inside({ state: visit.state, isMock: true }, () => finished(work, database));
   const { gate, session } = branch;
   const own = () => work(session.handle);
   return savepoint ? gate.block(() => gate.savepoint(own, undefined, true)) : gate.block(own);
@@ -94,7 +94,7 @@ function run<R>(
 async function prepareJoined(state: State, own: Held): Promise<void> {
   if (own.running) {
     throw new NotPrepared(
-      `${own.entry.participant}: two blocks of a joined transaction overlap. Put both into a third one`,
+      `${own.visit.participant}: two blocks of a joined transaction overlap. Put both into a third one`,
     );
   }
   const all = state.holdings.take(state.holdings.idle());
@@ -107,7 +107,7 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
     state.checkWhole();
   } finally {
     // This service never learns the outcome. The fake ends the branches that it holds.
-    const isHeld = ({ entry }: Held) => state.cluster.standIn && state.parts.has(entry.participant);
+    const isHeld = ({ visit }: Held) => state.cluster.standIn && state.parts.has(visit.participant);
     await Promise.all(all.map((held) => isHeld(held) || held.branch?.abandon()));
   }
 }
@@ -115,7 +115,7 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
 /** Prepares in parallel. It fails only when all have ended: an abort must not overtake a PREPARE. */
 export async function prepareAll(state: State, all: Held[], isPrompt: boolean): Promise<void> {
   const results = await Promise.allSettled(
-    all.map(async ({ entry, branch }) => {
+    all.map(async ({ visit: entry, branch }) => {
       if (branch?.source.enclose) await branch.prepare(isPrompt);
       else state.parts.set(entry.participant, { prepared: await prepare(state, entry, branch, isPrompt) });
     }),

@@ -11,9 +11,10 @@ import type { State } from "./state";
 /** The option `databases` of a client. */
 export type Registry = Readonly<Record<string, object>>;
 
+/** Its names are those that other copies of the package use. */
 export interface Held {
   /** That of the first block. */
-  entry: Entry;
+  visit: Entry;
   database: object;
   registry: Registry;
   /** A mock has none. */
@@ -21,7 +22,7 @@ export interface Held {
   opened?: Promise<void>;
   hasBegun?: boolean;
   /** Blocks begin one after another. */
-  lastBegin: Promise<void>;
+  turn: Promise<void>;
   entries: number;
   running: number;
 }
@@ -85,7 +86,7 @@ export class Holdings {
       await this.connect(this.all.get(participant) ?? this.add({ state, participant, isRegistered: true }, registry));
     }
     await this.connect(held);
-    Object.assign(held.entry, entry);
+    Object.assign(held.visit, entry);
     return held.branch;
   }
 
@@ -96,7 +97,7 @@ export class Holdings {
     let hasWarned = false;
     const timer = setInterval(() => {
       if (state.phase !== "open") return clearInterval(timer);
-      const names = this.connected().map(({ entry }) => entry.participant);
+      const names = this.connected().map(({ visit }) => visit.participant);
       if (!names.length) return;
       const text = `${names.join(", ")}: ${INDEPENDENT}`;
       if (performance.now() > until) state.stop(new Conflict(text));
@@ -108,22 +109,22 @@ export class Holdings {
 
   /** Forgets these, and returns them. */
   take(some: Held[]): Held[] {
-    for (const { entry } of some) this.all.delete(entry.participant);
+    for (const { visit } of some) this.all.delete(visit.participant);
     return some;
   }
 
   /** Rolls back. With `some`, the transaction may go on, and enter those again. */
   async abandon(some?: Held[]): Promise<void> {
-    for (const { entry } of some ?? []) this.state.entered.delete(entry.participant);
+    for (const { visit } of some ?? []) this.state.entered.delete(visit.participant);
     await Promise.all((some ? this.take(some) : [...this.all.values()]).map(({ branch }) => branch?.abandon()));
   }
 
   private add(entry: Entry, registry: Registry): Held {
     const held = {
-      entry,
+      visit: entry,
       registry,
       database: registry[entry.participant],
-      lastBegin: Promise.resolve(),
+      turn: Promise.resolve(),
       entries: 0,
       running: 0,
     };
@@ -136,7 +137,7 @@ export class Holdings {
       const { state } = this;
       const source = registeredSource(held.database, state.cluster.standIn !== undefined);
       if (!source) return;
-      const branch = await branchFor(held.entry, source);
+      const branch = await branchFor(held.visit, source);
       state.checkOpen();
       held.branch = branch;
       await this.waitFor(held, branch);
@@ -147,8 +148,8 @@ export class Holdings {
    * Requests that enter two databases in opposite orders can hold all connections of both pools. The one that goes against
    * the order of the names gives way. A wait that is only slow, such as one for a new connection, goes on.
    */
-  private async waitFor({ database, entry }: Held, branch: Branch): Promise<void> {
-    const isAgainstOrder = () => this.connected().some((held) => held.entry.participant > entry.participant);
+  private async waitFor({ database, visit }: Held, branch: Branch): Promise<void> {
+    const isAgainstOrder = () => this.connected().some((held) => held.visit.participant > visit.participant);
     const wait = { holdings: this, database, isAgainstOrder };
     const cycleWait = CYCLE_WAIT * (1 + Math.random());
     const mustGiveWay = (waited: number) => {

@@ -9,7 +9,7 @@ import { shared } from "../common/shared";
 import { abortable, Backoff, ignore } from "../common/waiting";
 import { runAttempt } from "./attempt";
 import type { Registry } from "./holdings";
-import { type PassedBlock, State } from "./state";
+import { joinable, type PassedBlock, State } from "./state";
 import { Transaction } from "./transaction";
 
 const NESTED = "a nested transaction";
@@ -50,7 +50,7 @@ export class Runner {
   withOuter<R>(given: Transaction | undefined, then: (outer?: State) => Promise<R>, asked?: State): Promise<R> {
     if (given !== undefined) {
       if (!given?.state) return Promise.reject(new TypeError("`transaction` is none of `transact`"));
-      return given.state.reported(then(given.state));
+      return given.state.reported(then(joinable(given.state, this.passedBlock)));
     }
     const outer = scopes().find(({ state }) => {
       const isOver = state.isForeign && state.phase === "open" && !(state as State).running.length;
@@ -61,7 +61,7 @@ export class Runner {
     if (outer.phase === "committing" && outer.decision) return outer.decision.catch(ignore).then(again);
     // If the clusters do not tell, they count as one, so that the work cannot commit alone.
     if (outer !== asked && !this.cluster.isSame(outer.cluster)) return outer.reported(this.identify(outer).then(again));
-    if (!Object.keys(this.registry).length) return outer.reported(then(outer));
+    if (!Object.keys(this.registry).length) return outer.reported(then(joinable(outer, this.passedBlock)));
     // A saga's call promises no atomicity. Any other context may be that of another request.
     return outer.step?.isCall ? then() : outer.reported(Promise.reject(outer.refuse(NOT_PASSED)));
   }

@@ -1,9 +1,8 @@
 import type { Method } from "../branches/driver";
 import { type Engine, Fate, type StepLimits } from "../branches/fate";
-import type { Commit, Next, Release } from "../cluster/protocol";
+import type { Commit, Next, Release, Signal } from "../cluster/protocol";
 import { NotPrepared } from "../common/errors";
 import type { Written } from "../common/values";
-import { Errands } from "./errands";
 import { Holdings } from "./holdings";
 import type { AtOptions } from "./transaction";
 
@@ -35,10 +34,17 @@ export class State extends Fate implements Commit {
   /** Whether the cluster has aborted it because that request came too late. */
   wasTooSlow = false;
   readonly entered = new Set<string>();
+  /** `entered`, for a copy of ebf3a2f2. */
+  readonly visited = this.entered;
   /** Where this process has prepared work, or has tried to. */
   readonly prepared: string[] = [];
   readonly hooks: (() => unknown)[] = [];
-  readonly errands = new Errands();
+  /** The sagas that it starts. They are sent before the commit request. */
+  readonly starts: { name: string; input: string }[] = [];
+  /** The signals that arrive with it. They are sent after the starts. */
+  readonly signals: Signal[] = [];
+  /** Settles when the signals that a step has sent at their calls are answered. */
+  sending?: Promise<unknown>;
   /** How many parts, hooks, starts, signals and children were added. A savepoint cannot take them back. */
   additions = 0;
   /** Whether a saga may wait for its outcome. */
@@ -103,4 +109,9 @@ export class State extends Fate implements Commit {
   leave(what: string): void {
     this.running.splice(this.running.indexOf(what), 1);
   }
+}
+
+/** If a copy of ebf3a2f2 has begun the transaction, adds what this copy needs to join it. */
+export function joinable(state: State, passedBlock: PassedBlock): State {
+  return state.entered ? state : Object.assign(state, { entered: state.visited, opened: new Set(), passedBlock });
 }
