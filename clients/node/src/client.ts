@@ -1,9 +1,8 @@
 import type { Native } from "./branches/driver";
-import { around } from "./branches/scopes";
+import { around, independently } from "./branches/scopes";
 import { Cluster } from "./cluster/cluster";
 import type { Logger, Outcome } from "./cluster/exchange";
 import { checkedId, checkFunction, checkName, checkOptions } from "./common/checks";
-import { outside } from "./common/context";
 import { shareClasses } from "./common/shared";
 import { type Abortable, onAbort } from "./common/waiting";
 import type { Databases } from "./drivers/handles";
@@ -77,7 +76,7 @@ export class Triumvir<D = Databases> {
 
   /** Runs `work` outside the transaction around it. Its queries and transactions commit by themselves. */
   independent<R>(work: () => R): Promise<Awaited<R>> {
-    const result = outside(async (): Promise<Awaited<R>> => await work());
+    const result = independently(async (): Promise<Awaited<R>> => await work());
     return (around() as State | undefined)?.holdings.watch(result) ?? result;
   }
 

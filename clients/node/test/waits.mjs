@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { Kysely, PostgresDialect, sql } from "kysely";
 import pg from "pg";
@@ -77,21 +78,78 @@ test("the wait for the first database ends with the patience", { timeout: 90_000
   await enter(60_000);
 });
 
-test("24 transfers between two rows in both directions all succeed", async (test) => {
+/** Each database has one row. The first transfers in the two directions deadlock. */
+async function bank(test) {
   for (const name of DATABASES) {
     await query(name, "drop table if exists account");
     await query(name, "create table account as select 0 as balance");
   }
   const [own, bothLocked] = [client({ databases: pools(test, (name) => newPool(name, undefined, 24)) }), meeting(2)];
-  const add = (t, name, amount) => t.at(name, (db) => db.query(`update account set balance = balance + ${amount}`));
-  const transfer = (_, i) => {
-    const [from, to] = inOrder(i);
-    return own.transact((t) => add(t, from, -i).then(bothLocked).then(() => add(t, to, i)));
+  const add = (t, name, amount) =>
+    t.at(name, (db) => db.query(`update account set balance = balance + ${amount}`).then(() => setTimeout(20)));
+  const transfer = (t, i) => add(t, inOrder(i)[0], -i).then(bothLocked).then(() => add(t, inOrder(i)[1], i));
+  async function allCommit(count, run) {
+    const ends = await Promise.allSettled(Array.from({ length: count }, (_, i) => run(i)));
+    assert.deepEqual(ends.flatMap(({ reason }) => reason?.message ?? []), []);
+    const balance = async (name) => (await query(name, "select balance from account for update"))[0].balance;
+    assert.deepEqual(await Promise.all(DATABASES.map(balance)), [count / 2, -count / 2]);
+  }
+  return { own, transfer, allCommit };
+}
+
+test("24 transfers between two rows in both directions all succeed", async (test) => {
+  const { own, transfer, allCommit } = await bank(test);
+  await allCommit(24, (i) => own.transact((t) => transfer(t, i)));
+});
+
+test("steady transfers recover from a collision", async (test) => {
+  const { own, transfer, allCommit } = await bank(test);
+  let attempts = 0;
+  await allCommit(64, (i) => setTimeout(Math.max(0, i - 3) * 500).then(() => own.transact((t) => (attempts++, transfer(t, i)))));
+  // Without recovery, nearly all commit only in a retry, when the load has ended.
+  assert(attempts < 64 + 48, `${attempts} attempts`);
+});
+
+test("24 transfers as steps of sagas all succeed", async (test) => {
+  const { own, transfer, allCommit } = await bank(test);
+  const saga = own.saga("crossed").step("transfer", (step) => transfer(step, step.input), { attempts: 5 });
+  shop.working(test, saga, { concurrency: 24 });
+  await allCommit(24, (i) => shop.ending(saga.start(i, i)));
+});
+
+/** A client whose requests for turns get `answer()`. `blocked` times out at orders, after it has entered stock. */
+async function withTurns(test, answer) {
+  const asked = [];
+  const change = async (id, forward, { method, url }, body) => {
+    if (!url.startsWith("/v1/turns/") || method !== "PUT") return forward();
+    asked.push({ id, ...JSON.parse(body) });
+    return [200, { leader: true, ...(await answer()) }];
   };
-  const ends = await Promise.allSettled(Array.from({ length: 24 }, transfer));
-  assert.deepEqual(ends.flatMap(({ reason }) => reason?.message ?? []), []);
-  const balance = async (name) => (await query(name, "select balance from account for update"))[0].balance;
-  assert.deepEqual(await Promise.all(DATABASES.map(balance)), [12, -12]);
+  const timeOut = isMysql ? "signal sqlstate 'HY000' set mysql_errno = 1205" : "do $$begin raise sqlstate '53300'; end$$";
+  const blocked = (t) => t.at("orders", (db) => t.at("stock", ignore).then(() => db.query(timeOut)));
+  return { asked, blocked, own: await shop.behindGateway(test, change, { databases: shop.auditors }) };
+}
+
+test("a turn keeps its place, each report is sent once, and only jammed work waits", async (test) => {
+  const answers = [{ queued: true }, { granted: true }, { jammed_millis: 600_000 }, { jammed_millis: 0 }];
+  const { asked, blocked, own } = await withTurns(test, () => answers.shift());
+  const run = (failures) => own.transact((t) => failures-- && blocked(t));
+  await run(2);
+  await own.transact(() => own.independent(() => run(1)));
+  const report = (in_turn) => ({ entered: ["stock", "orders"], in_turn });
+  assert.deepEqual(asked.map(({ blocked }) => blocked), [report(false), undefined, report(true)]);
+  assert.deepEqual(asked.map(({ id }) => id === asked[0].id), [true, true, false]);
+  await run(0).then(() => run(0));
+  assert.equal(asked.length, 4);
+});
+
+test("a worker's stop ends the wait for a turn", async (test) => {
+  const { asked, blocked, own } = await withTurns(test, () => setTimeout(20, { queued: true }));
+  const saga = own.saga("queued").step("one", (step) => step.failures || blocked(step), { timeout: 300_000 });
+  const [stop, started] = [shop.working(test, saga), await saga.start(1)];
+  await until(() => asked.length > 1);
+  assert(asked[0].blocked && asked[0].wait_millis <= 150_000);
+  assert.deepEqual(await Promise.all([stop(), shop.ending(started)]), [undefined, "done"]);
 });
 
 test("each retry after a lock timeout asks for a turn, ends it, and goes on without one", async (test) => {

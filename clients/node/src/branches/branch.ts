@@ -16,7 +16,7 @@ import { cancel, linger } from "./sockets";
 import type { Source } from "./source";
 import { Starving } from "./starving";
 import type { Scanned } from "./statements";
-import { noteErrorOfBlock } from "./transient";
+import { isCongestion, noteErrorOfBlock } from "./transient";
 
 // The library gets this in place of a result, so that it rolls back.
 const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
@@ -230,6 +230,7 @@ export abstract class Branch {
   /** A pool must not keep a connection to a read-only server, because a new one may reach the new primary. */
   noteError(error: unknown): void {
     noteErrorOfBlock(error);
+    if (isCongestion(error)) this.entry.state.waitedAt = this.entry.participant;
     const isPooled = this.source.lender ? !this.source.lender.isSingle : this.entry.isRegistered;
     if (isPooled && READ_ONLY.test(serverCode(error) ?? "")) this.mayBeFormerPrimary = true;
   }

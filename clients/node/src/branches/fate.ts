@@ -64,6 +64,8 @@ export class Fate {
   patience?: number;
   /** Whether it has given up waiting for a connection. */
   hasStarved = false;
+  /** Where it has last waited in vain for a lock or a connection. */
+  waitedAt?: string;
   private failure?: { what: string; cause: unknown };
   protected stopped?: { reason: unknown };
   private readonly waiting: ((reason: unknown) => void)[] = [];

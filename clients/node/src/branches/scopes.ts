@@ -24,6 +24,8 @@ interface Opening {
 
 /** By the empty list of scopes in which each runs. */
 const openings = shared("openings", () => new WeakMap<object, Opening>());
+/** The transactions that wait for independent work, by the empty list of scopes in which that runs. */
+const suspended = shared("suspended transactions", () => new WeakMap<object, Fate | undefined>());
 
 /**
  * The scopes around the running code, the innermost first. A task that is left over from a transaction must not commit
@@ -36,6 +38,19 @@ export function scopes(): Scope[] {
 /** The caller's transaction. A saga's call promises no atomicity. */
 export function around(): Fate | undefined {
   return scopes().find(({ state }) => !state.step?.isCall)?.state;
+}
+
+/** The open transaction that may be waiting for the caller, also if that is independent of it. */
+export function waitingAround(): Fate | undefined {
+  const state = around() ?? suspended.get(storage.getStore() ?? []);
+  return state?.phase === "open" ? state : undefined;
+}
+
+/** As `outside`, for work of the application. */
+export function independently<R>(work: () => R): R {
+  const none: Scope[] = [];
+  suspended.set(none, waitingAround());
+  return storage.run(none, work);
 }
 
 /** Throws inside a transaction, where a query past the block's handle would commit by itself. */

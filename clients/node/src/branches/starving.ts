@@ -24,6 +24,7 @@ export class Starving {
         if ((this.waited += LOOK_EVERY) < most && !mustGiveWay?.(this.waited)) return;
         clearInterval(timer);
         state.hasStarved = true;
+        state.waitedAt = participant;
         const beside = isFurther ? ", while this transaction holds another" : "";
         const conflict = new Conflict(`${participant}: its pool or pooler has no free connection${beside}`);
         // A ROLLBACK would wait behind the statement.

@@ -63,7 +63,7 @@ export function isTransient(error: unknown): boolean {
 
 /** Whether the work has waited in vain for a lock or a connection that others hold. */
 export function isCongestion(error: unknown): boolean {
-  return CONGESTION.test(serverCode(error) ?? "");
+  return CONGESTION.test(serverCode(error) ?? "") && isTransient(error);
 }
 
 function isLostConnection({ code, message }: Failure): boolean {

@@ -1,5 +1,7 @@
 import { type Attempt, LEVEL, type Next, type Release } from "../cluster/protocol";
 import { levelOf } from "../cluster/released";
+import type { Turns } from "../cluster/turns";
+import { onAbort } from "../common/waiting";
 import type { State, StepHooks } from "../transaction/state";
 import { Heartbeats } from "./heartbeats";
 import type { Code } from "./plan";
@@ -26,6 +28,8 @@ export class Job implements StepHooks {
   /** Aborts when its time has passed, or it is lost. */
   readonly expiry: AbortSignal = this.controller.signal;
   private timer?: NodeJS.Timeout;
+  private readonly accepted = performance.now();
+  private turns?: Turns;
 
   constructor(
     readonly state: State,
@@ -67,7 +71,19 @@ export class Job implements StepHooks {
     if (this.state.phase === "open") this.expire("the cluster has taken the attempt back");
   }
 
+  /** Waits for half of its time at most, and not beyond `stop`. */
+  async takeTurn(turns: Turns, stop?: AbortSignal): Promise<void> {
+    const wait = new AbortController();
+    const listeners = [stop, this.expiry].map((signal) => onAbort(signal, () => wait.abort()));
+    this.turns = turns;
+    // The application's hooks may need a turn themselves.
+    this.state.hooks.push(() => turns.end());
+    await turns.take(this.accepted + this.millis / 2, wait.signal);
+    for (const remove of listeners) remove();
+  }
+
   end(): void {
+    this.turns?.end();
     clearTimeout(this.timer);
   }
 

@@ -4,6 +4,7 @@ import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import { type Attempt, LEVEL } from "../cluster/protocol";
 import { needsLevel } from "../cluster/saga-data";
+import { Turns } from "../cluster/turns";
 import { checkedId, finished } from "../common/checks";
 import { Refused, shown, Unavailable } from "../common/errors";
 import { Backoff, ignore, Seldom } from "../common/waiting";
@@ -141,6 +142,8 @@ export class Worker {
     const what = `${attempt.saga}: ${attempt.undo ? "the compensation of " : ""}${attempt.step}`;
     const run = attempt.undo ? code?.undo : code?.run;
     if (!code || !run) throw new Error(`${what} is not declared`);
+    const turns = new Turns(this.cluster, `${this.kind}/${attempt.step}`);
+    if (!this.cluster.standIn && turns.isDue()) await job.takeTurn(turns, this.signal);
     if (this.leases.mayHaveLapsed) await this.leases.verify(state.id, expiry);
     const { database, isolation } = code;
     state.isPrompt = !this.slow.has(attempt.key) && !attempt.failures;
@@ -168,6 +171,8 @@ export class Worker {
         await new LocalAttempt(job, registry).run(work, this.sweeper);
       } else await runAttempt(state, registry, async (transaction) => (state.result = await work(transaction)));
     } catch (error) {
+      const entered = state.blockedAt(error);
+      if (entered) turns.noteBlocked(entered, Object.keys(registry));
       const reserved = state.holdings.toReserve();
       if (reserved !== state.holdings.reserved) this.reserved.set(run, reserved);
       if (this.slow.size >= SLOW_MAX) this.slow.clear();

@@ -1,8 +1,8 @@
 import type { Engine } from "../branches/fate";
-import { scopes } from "../branches/scopes";
-import { awaited, isCongestion, isFinal, isTransient } from "../branches/transient";
+import { scopes, waitingAround } from "../branches/scopes";
+import { awaited, isFinal, isTransient } from "../branches/transient";
 import type { Cluster } from "../cluster/cluster";
-import { takeTurn } from "../cluster/turns";
+import { Turns } from "../cluster/turns";
 import { checkedId, checkFunction, checkName, checkOptions, finished } from "../common/checks";
 import { shown } from "../common/errors";
 import { shared } from "../common/shared";
@@ -102,10 +102,11 @@ export class Runner {
     let isPrompt = first === undefined;
     let reserved: readonly string[] = [...(options.databases ?? [])].sort();
     const saves: State["saves"] = new Map();
-    let contested: string[] = [];
+    const turns = new Turns(cluster, work);
     for (;;) {
       let state: State | undefined;
-      const endTurn = contested.length > 1 ? await takeTurn(cluster, contested, until - performance.now(), signal) : ignore;
+      const hasTurn = !cluster.standIn && turns.isDue() && !waitingAround();
+      if (hasTurn) await turns.take(until, signal);
       try {
         state = new State(cluster, cluster.localId() ?? (await cluster.fetchId(signal)), this.passedBlock, first);
         first = state.firstAttempt;
@@ -115,12 +116,13 @@ export class Runner {
         state.holdings.isRetried = performance.now() < until;
         if (patience >= 0) state.patience = until - performance.now();
         for (const name of options.databases ?? []) state.required.add(name);
-        return await runAttempt(state, this.registry, work, signal).finally(endTurn);
+        // The application's hooks may need a turn themselves.
+        if (hasTurn) state.hooks.push(() => turns.end());
+        return await runAttempt(state, this.registry, work, signal);
       } catch (error) {
-        if (!state) endTurn();
-        else if (!cluster.standIn && (state.hasStarved || isCongestion(error))) {
-          contested = [...new Set([...contested, ...Object.keys(this.registry), ...state.entered])];
-        }
+        turns.end();
+        const entered = state?.blockedAt(error);
+        if (entered) turns.noteBlocked(entered, Object.keys(this.registry));
         if (state?.wasTooSlow) isPrompt = false;
         reserved = state?.holdings.toReserve() ?? reserved;
         if ((state && state.phase !== "aborted") || state?.leak || isFinal(error) || signal?.aborted) throw error;

@@ -1,5 +1,6 @@
 import type { Method } from "../branches/driver";
 import { type Engine, Fate, type StepLimits } from "../branches/fate";
+import { isCongestion } from "../branches/transient";
 import type { Commit, Next, Release, Signal } from "../cluster/protocol";
 import { NotPrepared } from "../common/errors";
 import type { Written } from "../common/values";
@@ -65,6 +66,12 @@ export class State extends Fate implements Commit {
   /** The participants where the application has prepared work, also in other services. */
   preparedParts(): string[] {
     return [...this.parts].filter(([, part]) => part.prepared).map(([name]) => name);
+  }
+
+  /** If it has failed because it was blocked: its databases, with the one where it has waited at the end. */
+  blockedAt(error: unknown): string[] | undefined {
+    if (this.cluster.standIn || this.step?.isCall || !(this.hasStarved || isCongestion(error))) return undefined;
+    return [...this.entered].filter((name) => name !== this.waitedAt).concat(this.waitedAt ?? []);
   }
 
   checkOwn(method: string): void {
