@@ -192,6 +192,8 @@ export class Saga<Input = unknown, D = Databases> {
       registeredSource(registry[database], cluster.standIn !== undefined);
     }
     plan.isSealed = true;
-    await outside(() => new Worker(this.client.runner, kind, plan, options).run());
+    const { runner } = this.client;
+    runner.workers.add(options);
+    await outside(async () => new Worker(runner, kind, plan, options).run()).finally(() => runner.workers.delete(options));
   }
 }

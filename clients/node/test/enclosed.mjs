@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import knex from "knex";
-import { AlreadyDone, guarded, Refused } from "triumvir";
+import { AlreadyDone, guarded, managed, Refused } from "triumvir";
 import { url } from "./server.mjs";
 import * as shop from "./shop.mjs";
 
@@ -44,23 +45,84 @@ test("transactions inside a test's own are savepoints, and the engine gets the r
   await assertRows(n, [n], []);
 });
 
-test("a pool that is passed to a block cannot commit past a test's transaction", async (test) => {
-  const { server, client, orders, outer } = await begun(test, { alias: url("orders") });
-  const [n, other, refusal] = [nextNumber(), shop.client(), /orders is inside a test's transaction/];
-  const write = (t, name = "orders", database = orders) => t.at(name, database, (db) => db.query(insert(n)));
+test("a passed pool and an isolation level work inside a test's transaction", async (test) => {
+  const { server, client, orders, outer, has } = await begun(test, { alias: url("orders") });
+  const [other, routed, numbers] = [shop.client(), managed(newPool("orders", "app")), []];
+  test.after(() => routed.end());
+  const write = (t, n, name = "orders", database = orders) => t.at(name, database, (db) => db.query(insert(n)).then(ignore));
+  const isolated = (n) => (db) => db.query("set transaction isolation level serializable").then(() => db.query(insert(n)));
   server.attach(other);
-  for (const work of [write, (t) => write(t, "alias"), (t) => write(t, "orders", outer), (t) => write(t).catch(ignore)]) {
-    for (const one of [client, other]) await assert.rejects(one.transact(work), mistake(refusal));
+  for (const work of [
+    write,
+    (t, n) => write(t, n, "alias"),
+    (t, n) => t.at("orders", routed, () => routed.query(insert(n))),
+    (t, n) => t.at("orders", orders, isolated(n), isMysql ? { isolation: "serializable" } : {}),
+    (t, n) => write(t, n, "orders", outer),
+  ]) {
+    for (const one of [client, other]) {
+      const n = nextNumber();
+      numbers.push(n);
+      await assert.rejects(one.transact((t) => work(t, n + 1).then(() => raise())), OutOfStock);
+      await one.transact((t) => work(t, n));
+      assert.deepEqual([await has(n), await has(n + 1)], [true, false]);
+    }
   }
-  await assert.rejects(write(client.join(await client.transact((t) => t.id))), mistake(refusal));
-  const saga = client.saga("passed").step("write", (step) => write(step));
+  const n = nextNumber();
+  await assert.rejects(write(client.join(await client.transact((t) => t.id)), n), mistake(/`join`/));
+  const saga = client.saga("passed").step("write", (step) => write(step, n));
   server.work(saga);
-  assert.match((await shop.described(await saga.start(1), ({ error }) => error)).error, refusal);
+  assert.deepEqual([await shop.ending(saga.start(1)), await has(n)], ["done", true]);
   await server.stop();
   await outer.query("rollback");
-  await assertRows(n, []);
-  await client.transact(write);
+  for (const one of [n, ...numbers]) await assertRows(one, []);
+  await client.transact((t) => write(t, n));
   await assertRows(n, [n], []);
+});
+
+test("a step that runs at the test's rollback commits nothing", async (test) => {
+  const { server, client, outer, has } = await begun(test);
+  const [n, running, rolledBack] = [nextNumber(), shop.gate(), shop.gate()];
+  const write = (_, db) => (running.open(), rolledBack.then(() => db.query(insert(n))).then(ignore));
+  const saga = client.saga("late").local("write", "orders", write);
+  server.work(saga);
+  await saga.start(1).then(() => running);
+  await outer.query("rollback").then(rolledBack.open);
+  await server.stop();
+  await assertRows(n, []);
+  assert.equal(await has(n), false);
+});
+
+test("the workers of other clients stay inside a test's transaction, or are refused", async (test) => {
+  const { server, orders, outer, has } = await begun(test);
+  const sagaOf = (kind, options) =>
+    shop.client({ databases: shop.auditors, ...options }).saga(kind).local("write", "orders", async (step, db) => void (await db.query(insert(step.input))));
+  const [early, attached, foreign] = [sagaOf("early", { replicas: server.replicas }), sagaOf("attached"), sagaOf("foreign")];
+  for (const saga of [early, foreign]) shop.working(test, saga);
+  server.attach(shop.client({ databases: { orders } }), { inside: { orders: outer } });
+  server.work(attached);
+  const n = nextNumber();
+  await Promise.all([early.start(1, n), attached.start(1, n + 1)]);
+  await server.advance(0);
+  assert.deepEqual([await has(n), await has(n + 1)], [true, true]);
+  await outer.query("rollback");
+  await assertRows(n, []);
+  assert.throws(() => server.work(foreign), /worker for another cluster/);
+});
+
+test("`wait` follows the end of the savepoint, and `advance` that of the hooks", async (test) => {
+  const { server, client, outer } = await begun(test);
+  const [core, seen] = [isMysql ? outer.connection : outer, []];
+  const send = core.query.bind(core);
+  const slowly = (args) => setTimeout(200).then(() => (seen.push("release"), isMysql ? void send(...args) : send(...args)));
+  core.query = (...args) => (/^RELEASE/.test(args[0].sql ?? args[0].text ?? args[0]) ? slowly(args) : send(...args));
+  server.attach(client, { inside: { orders: outer } });
+  const next = client.saga("next").call("note", () => setTimeout(50).then(() => seen.push("next")));
+  const saga = client.saga("hooked").local("one", "orders", (step) => step.onCommit(() => setTimeout(200).then(() => next.start(1))));
+  server.work(saga, next);
+  await shop.ending(saga.start(1));
+  assert.equal(seen[0], "release");
+  await server.advance(0);
+  assert.deepEqual(seen, ["release", "next"]);
 });
 
 test("the steps of concurrent sagas share a test's transaction", async (test) => {

@@ -24,7 +24,7 @@ export async function passedBlock<R>(
     state.checkNotLocal("give `at` a pool or a connection");
     state.checkNew(participant);
     const entry = checkedEntry(state, participant, options, false);
-    return { entry, source: sourceOf(database, cluster.standIn !== undefined) };
+    return { entry, source: sourceOf(database, participant, cluster) };
   });
   state.running.push(what);
   let branch: Branch | undefined;
@@ -43,6 +43,10 @@ export async function passedBlock<R>(
     state.checkOpen();
     if (state.isForeign) state.checkWhole();
     state.additions++;
+    if (branch?.source.enclose) {
+      state.holdings.keep(branch);
+      return result;
+    }
     const part = await prepare(state, entry, branch, false);
     if (!cluster.standIn) await branch?.ended;
     state.checkOpen();

@@ -1,5 +1,6 @@
 // Finds the driver for what the application passes to a block.
 
+import type { Engine } from "../branches/fate";
 import { SHARED } from "../branches/mistakes";
 import type { Source } from "../branches/source";
 import { NotPrepared } from "../common/errors";
@@ -7,6 +8,7 @@ import { shared } from "../common/shared";
 import { lenders, single } from "../drivers/lenders";
 import { IS_HANDLE, nativeDriver } from "../drivers/native";
 import { guardedLender, shapeOf } from "../drivers/shapes";
+import { fixtureOf } from "../transaction/runner";
 import { drizzleWrap } from "./drizzle";
 
 // It does not show the object, which may have a password.
@@ -33,9 +35,9 @@ export function managed<D extends object>(database: D): D {
 }
 
 /** For the argument of a block. */
-export function sourceOf(database: object, mayBeMock: boolean): Source | undefined {
+export function sourceOf(database: object, participant: string, cluster: Engine): Source | undefined {
   const shape = shapeOf(database);
-  if (!shape && mayBeMock && !("withoutPlugins" in database || "then" in database)) return undefined;
+  if (!shape && cluster.standIn && !("withoutPlugins" in database || "then" in database)) return undefined;
   if (!shape) throw new TypeError(NO_ARGUMENT);
   if (shape.core[IS_HANDLE]) throw new NotPrepared(SHARED);
   if (!lenders.has(shape.core)) {
@@ -47,5 +49,6 @@ export function sourceOf(database: object, mayBeMock: boolean): Source | undefin
   }
   const lender = guardedLender(shape);
   const wrap = Object(database).$client ? drizzleWrap(database, shape) : shape.wrap;
-  return { driver: nativeDriver(shape.wire, lender, wrap), origin: shape.core, lender };
+  const enclosed = fixtureOf(cluster)?.passed(participant, { ...shape, wrap });
+  return enclosed ?? { driver: nativeDriver(shape.wire, lender, wrap), origin: shape.core, lender };
 }

@@ -10,7 +10,7 @@ import { Refused, shown, Unavailable } from "../common/errors";
 import { Backoff, ignore, Seldom } from "../common/waiting";
 import { registeredSource } from "../drivers/sources";
 import { runAttempt } from "../transaction/attempt";
-import type { Runner } from "../transaction/runner";
+import { type Fixture, fixtureOf, type Runner } from "../transaction/runner";
 import { State } from "../transaction/state";
 import type { Transaction } from "../transaction/transaction";
 import { Abandoned } from "./abandoned";
@@ -42,6 +42,8 @@ export interface WorkOptions {
 
 export class Worker {
   private readonly cluster: Engine;
+  /** It keeps this after the server has stopped, so that a late attempt cannot really commit. */
+  private readonly fixture?: Fixture;
   private readonly log: Log;
   private readonly concurrency: number;
   private readonly signal?: AbortSignal;
@@ -67,7 +69,7 @@ export class Worker {
       throw new TypeError(`concurrency is an integer above 0: ${shown(concurrency)}`);
     }
     const { cluster, own: log } = runner;
-    [this.cluster, this.log] = [cluster, log];
+    [this.cluster, this.log, this.fixture] = [cluster, log, fixtureOf(cluster)];
     [this.concurrency, this.signal] = [concurrency, signal];
     this.claims = new Claims(cluster, log, kind, plan.declaration, options);
     this.leases = new Leases(cluster, kind, this.claims.lease);
@@ -105,8 +107,11 @@ export class Worker {
       const job = jobs.shift();
       if (isStopped && !job) return;
       try {
-        if (job) await this.perform(job).finally(() => this.forget(job));
-        else if (this.abandoned.isFull) await new Backoff(PAUSE_MAX).pause(this.signal).catch(ignore);
+        if (job) {
+          const ended = this.perform(job).finally(() => this.forget(job));
+          this.fixture?.follow(job.state, ended);
+          await ended;
+        } else if (this.abandoned.isFull) await new Backoff(PAUSE_MAX).pause(this.signal).catch(ignore);
         else await claimant.claim();
         backoff = undefined;
       } catch (error) {
@@ -138,7 +143,7 @@ export class Worker {
 
   private async perform(job: Job): Promise<void> {
     const { attempt, state, expiry, code, heartbeats } = job;
-    const { registry } = this.runner;
+    const registry = this.fixture?.registry(this.runner.databases) ?? this.runner.databases;
     const what = `${attempt.saga}: ${attempt.undo ? "the compensation of " : ""}${attempt.step}`;
     const run = attempt.undo ? code?.undo : code?.run;
     if (!code || !run) throw new Error(`${what} is not declared`);

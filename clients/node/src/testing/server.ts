@@ -7,21 +7,23 @@ import type { Exchange } from "../cluster/exchange";
 import { DAY, kindOf } from "../cluster/saga-data";
 import { checkOptions } from "../common/checks";
 import { type Answer, shown } from "../common/errors";
-import { briefly, ignore } from "../common/waiting";
+import { abortable, briefly, CLEANUP, ignore } from "../common/waiting";
 import type { Saga } from "../saga";
 import type { Kind } from "../sagas/context";
-import { type Runner, substitute } from "../transaction/runner";
+import { fixtureOf, fixtures, type Runner, substitute } from "../transaction/runner";
 import { flagsFor, hideToken } from "./cluster";
-import { enclosed, refusingAt } from "./enclosed";
+import { ServerFixture } from "./fixture";
 
 // A test that waits in a debugger keeps its steps.
 const LEASE = 300_000;
+const WAIT = 30_000;
+const HOOK_RUNS = "a function that a step has given to `onCommit` does not end";
 
 /** The options of `TestServer.advance`. */
 export interface AdvanceOptions {
   /** The kinds of sagas whose steps it waits for. Default: all. */
   kinds?: readonly Kind[];
-  /** After so many milliseconds of real time, it rejects, and names the step. Default: 30,000. At most 600,000. */
+  /** After so many milliseconds of real time without progress, it rejects. Default: 30,000. At most 600,000. */
   wait?: number;
 }
 
@@ -35,16 +37,17 @@ export class TestServer {
   /** Aborts with the error of a worker that the server does not accept. */
   private readonly failure = new AbortController();
   /** What the attached clients get back at the end. */
-  private readonly attached = new Map<Runner, Pick<Runner, "own" | "registry" | "passedBlock">>();
-  /** The registered databases that are inside a test's transaction, by their names. */
-  private readonly inside = new Map<string, object>();
+  private readonly attached = new Map<Runner, Cluster>();
+  private readonly fixture = new ServerFixture();
   private stopped?: Promise<void>;
 
   private constructor(
     /** The server's HTTP address, for the option `replicas` of a client. */
     readonly replicas: string[],
     private readonly end: () => Promise<void>,
-  ) {}
+  ) {
+    fixtures.set(replicas[0], this.fixture);
+  }
 
   /** Runs `triumvir test-server`. The arguments are those of `LocalCluster.start`. */
   static async start(
@@ -65,23 +68,24 @@ export class TestServer {
   }
 
   /**
-   * Makes `client` use this server until `stop`. `inside` has, by registered database, a connection of pg or mysql2 on
-   * which the test has sent BEGIN. The client's work there becomes savepoints, which the test's ROLLBACK undoes.
+   * Makes `client` use this server until `stop`. `inside` has, by database, a connection of pg or mysql2 on
+   * which the test has sent BEGIN. The work of all the server's clients there becomes savepoints, which the test's
+   * ROLLBACK undoes.
    */
   attach({ runner }: Triumvir, options: { inside?: Record<string, object> } = {}): void {
     checkOptions(options, "inside");
     this.stopping.signal.throwIfAborted();
     if (substitute.cluster) throw new Error("the fake replaces every cluster: stop it before you use a `TestServer`");
-    const { own, registry, passedBlock } = runner;
-    const usual = this.attached.get(runner) ?? { own, registry, passedBlock };
-    if (usual.own instanceof TestCluster) throw new Error("the client is attached to another `TestServer`: stop that first");
-    if (runner.own === usual.own) runner.own = new TestCluster(this.replicas, this.stopping.signal, usual.own);
-    this.attached.set(runner, usual);
-    runner.passedBlock = refusingAt(this.inside, usual.passedBlock);
-    for (const [name, connection] of Object.entries(options.inside ?? {})) {
-      runner.registry = { ...runner.registry, [name]: enclosed(name, usual.registry[name], connection) };
-      this.inside.set(name, usual.registry[name]);
+    const { own, workers, databases } = runner;
+    if (!this.attached.has(runner)) {
+      if (own instanceof TestCluster) throw new Error("the client is attached to another `TestServer`: stop that first");
+      if (fixtureOf(own) !== this.fixture && [...workers].some(({ signal }) => !signal?.aborted)) {
+        throw new Error("the client has a worker for another cluster, whose steps would really commit: start it after `attach`");
+      }
+      runner.own = new TestCluster(this.replicas, this.stopping.signal, this.fixture, own);
+      this.attached.set(runner, own);
     }
+    for (const [name, connection] of Object.entries(options.inside ?? {})) this.fixture.enclose(name, connection, databases);
   }
 
   /** Attaches the clients of these sagas, and runs a worker for each in the background until `stop`. */
@@ -95,16 +99,26 @@ export class TestServer {
 
   /**
    * Lets so many milliseconds pass for sagas, from one timer to the next, and returns their new time. Before each jump
-   * and at the end, it waits until no step is due or running. So `advance(0)` lets the workers finish.
+   * and at the end, it waits until no step is due or running. So `advance(0)` lets the workers finish. At the end,
+   * it also waits for the steps' functions for `onCommit`.
    */
   async advance(millis: number, options: AdvanceOptions = {}): Promise<Date> {
     checkOptions(options, "kinds", "wait");
     if (!Number.isFinite(millis) || millis < 0) throw new TypeError(`${shown(millis)} is no number of milliseconds`);
     const kinds = options.kinds?.map((kind) => kindOf("a saga's kind", kind));
-    const body = JSON.stringify({ advance_millis: Math.ceil(millis), kinds, wait_millis: options.wait });
+    const { wait = WAIT } = options;
+    for (let left = Math.ceil(millis); ; left = 0) {
+      const now = await this.skip(JSON.stringify({ advance_millis: left, kinds, wait_millis: wait }));
+      if (kinds?.length === 0) return now;
+      const finished = abortable(this.fixture.finishSteps(), AbortSignal.timeout(Math.max(wait, CLEANUP)));
+      if (!(await finished.catch((cause) => Promise.reject(new Error(HOOK_RUNS, { cause }))))) return now;
+    }
+  }
+
+  private async skip(body: string): Promise<Date> {
     // The request is not idempotent. Without patience, it is sent only once.
     const limits = { patience: 0, timeout: DAY, signal: this.failure.signal };
-    const cluster = new TestCluster(this.replicas, this.stopping.signal);
+    const cluster = new TestCluster(this.replicas, this.stopping.signal, this.fixture);
     const answer = cluster.ask({ call: "clock", method: "POST", path: "/v1/clock", body, ...limits });
     return new Date(Number((await answer.finally(() => cluster.close())).now_millis));
   }
@@ -114,10 +128,12 @@ export class TestServer {
     return (this.stopped ??= (async () => {
       this.stopping.abort(new Error("the `TestServer` is stopped"));
       await briefly(Promise.all(this.workers));
+      this.fixture.close();
       await this.end();
+      fixtures.delete(this.replicas[0]);
       for (const [runner, usual] of this.attached) {
         runner.own.close();
-        Object.assign(runner, usual);
+        runner.own = usual;
       }
       this.failure.signal.throwIfAborted();
     })());
@@ -128,6 +144,7 @@ class TestCluster extends Cluster {
   constructor(
     replicas: string[],
     private readonly stopping: AbortSignal,
+    private readonly fixture: ServerFixture,
     usual?: Cluster,
   ) {
     super({ replicas, patience: usual?.patience, logger: usual?.logger });
@@ -138,6 +155,7 @@ class TestCluster extends Cluster {
   /** The server ends with its workers, so they need not await the answers to their last claims. */
   override ask(exchange: Exchange): Promise<Answer> {
     const signal = this.stopping;
+    if (exchange.call === "describe") return super.ask(exchange).finally(() => this.fixture.finishSavepoints());
     if (exchange.call !== "claim" || signal.aborted) return super.ask(exchange);
     return super.ask({ ...exchange, signal }).catch((error) => (signal.aborted ? {} : Promise.reject(error)));
   }

@@ -90,6 +90,11 @@ export class Holdings {
     return held.branch;
   }
 
+  /** Takes over the branch of a block with a passed database, if that must stay open until the outcome is known. */
+  keep(branch: Branch): void {
+    Object.assign(this.add(branch.entry, {}), { branch, entries: 1 });
+  }
+
   /** Independent work needs connections of its own, and the transactions that wait for it may hold them all. */
   watch<R>(independent: Promise<R>): Promise<R> {
     const { state } = this;

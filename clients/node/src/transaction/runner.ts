@@ -1,12 +1,14 @@
 import type { Engine } from "../branches/fate";
 import { scopes, waitingAround } from "../branches/scopes";
+import type { Source } from "../branches/source";
 import { awaited, isFinal, isTransient } from "../branches/transient";
 import type { Cluster } from "../cluster/cluster";
 import { Turns } from "../cluster/turns";
 import { checkedId, checkFunction, checkName, checkOptions, finished } from "../common/checks";
 import { shown } from "../common/errors";
 import { shared } from "../common/shared";
-import { abortable, Backoff, ignore } from "../common/waiting";
+import { type Abortable, abortable, Backoff, ignore } from "../common/waiting";
+import type { Shape } from "../drivers/shapes";
 import { runAttempt } from "./attempt";
 import type { Registry } from "./holdings";
 import { joinable, type PassedBlock, State } from "./state";
@@ -19,6 +21,23 @@ const NOT_PASSED =
 
 /** The fake's cluster, which all clients use in place of their own. */
 export const substitute = shared<{ cluster?: Engine }>("substitute", () => ({}));
+
+/** What a `TestServer` changes for all its clients. */
+export interface Fixture {
+  /** Replaces the databases that are inside a test's transaction. */
+  registry(databases: Registry): Registry;
+  /** The same for a database that is passed to a block. */
+  passed(participant: string, shape: Shape): Source | undefined;
+  /** Is told of each attempt at a step. */
+  follow(state: State, ended: Promise<void>): void;
+}
+
+/** By the address of the server. */
+export const fixtures = shared("fixtures", () => new Map<string, Fixture>());
+
+export function fixtureOf(cluster: Cluster): Fixture | undefined {
+  return fixtures.get(cluster.replicas.all[0]);
+}
 
 /** The options of `transact` and `begin`. */
 export interface TransactOptions {
@@ -34,16 +53,23 @@ export interface TransactOptions {
 
 /** Runs the transactions of one client. Work either joins another transaction, or is retried until it commits. */
 export class Runner {
+  /** The options of its running workers. */
+  readonly workers = new Set<Abortable>();
+
   constructor(
     /** It has the client's logger, also while the fake is in use. */
     public own: Cluster,
-    public registry: Registry,
-    public passedBlock: PassedBlock,
+    readonly databases: Registry,
+    readonly passedBlock: PassedBlock,
     private readonly retryOn?: (error: unknown) => boolean,
   ) {}
 
   get cluster(): Engine {
     return substitute.cluster ?? this.own;
+  }
+
+  get registry(): Registry {
+    return fixtureOf(this.own)?.registry(this.databases) ?? this.databases;
   }
 
   /** Calls `then` with the transaction to join. If that is committing, its outcome comes first. */
