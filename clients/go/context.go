@@ -36,7 +36,18 @@ func Independent(ctx context.Context) context.Context {
 	if t == nil {
 		return ctx
 	}
-	return branch.Beside(branch.Independent(ctx), func(d any) error { return cmp.Or(t.blocks(d), branch.Blocker(ctx, d)) })
+	suspended := context.WithValue(branch.Independent(ctx), suspendedKey{}, t)
+	return branch.Beside(suspended, func(d any) error { return cmp.Or(t.blocks(d), branch.Blocker(ctx, d)) })
+}
+
+// suspendedKey has the transaction that Independent has taken out of a context.
+type suspendedKey struct{}
+
+// isAwaited reports whether an open transaction may be waiting for the work with ctx, while it has locks or a turn.
+func isAwaited(ctx context.Context) bool {
+	suspended, _ := ctx.Value(suspendedKey{}).(*Transaction)
+	waits := func(t *Transaction) bool { return t != nil && !t.isCall && t.currentPhase() == open }
+	return waits(innermost(ctx)) || waits(suspended)
 }
 
 // around returns the transaction of the same cluster that a nested call must join, or nil.

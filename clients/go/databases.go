@@ -111,6 +111,7 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		if err := b.apply(options); err != nil {
 			return err
 		}
+		t.noteUse(b.Participant)
 		d = t.drivers[b.Participant]
 		switch shared = t.branches[b.Participant]; {
 		case t.localAt != "" && b.HasOnce:

@@ -73,6 +73,7 @@ func (t *Transaction) enter(b *block, options []BlockOption) error {
 	}
 	b.additions, t.running = t.additions, append(t.running, blockAt(b.Participant))
 	t.openBlocks[b.Participant] = true
+	t.noteUse(b.Participant)
 	return nil
 }
 
@@ -86,6 +87,9 @@ func (t *Transaction) exit(b *block, err error) {
 		} else {
 			err = fmt.Errorf("its savepoint cannot take back what was added or prepared meanwhile: %w", err)
 		}
+	}
+	if err != nil && t.failure == nil {
+		t.noteUse(b.Participant) // A block inside it may have succeeded.
 	}
 	delete(t.openBlocks, b.Participant)
 	t.leave(blockAt(b.Participant), err)

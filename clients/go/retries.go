@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/pools"
 	"triumvir.dev/triumvir/internal/tasks"
 )
@@ -22,6 +24,8 @@ type retries struct {
 	isPrompt  bool                    // as in a Transaction
 	wanted    map[string]pools.Source // the connections to take before the work
 	needsTurn bool                    // whether an attempt has waited in vain for a lock or for a connection
+	report    *cluster.Report         // of the last attempt, if that has done so
+	isInTurn  bool                    // whether the last attempt was granted a turn
 }
 
 func (r *retries) run(ctx context.Context, work Work) error {
@@ -34,7 +38,8 @@ func (r *retries) run(ctx context.Context, work Work) error {
 			return err
 		}
 		r.isPrompt, r.wanted = t.isPrompt, t.needs.Wanted(r.wanted)
-		r.needsTurn = r.needsTurn || r.wanted != nil || branch.IsContention(err)
+		r.report = t.blocked(err, r.isInTurn)
+		r.needsTurn = r.needsTurn || r.report != nil
 		r.link.Log().WarnContext(ctx, "triumvir: retrying the work", "id", t.id, "error", err)
 		if err := r.waitAfter(ctx, err); err != nil {
 			return err
@@ -43,10 +48,12 @@ func (r *retries) run(ctx context.Context, work Work) error {
 }
 
 func (r *retries) attempt(ctx context.Context, work Work) (*Transaction, error) {
-	if r.needsTurn && r.fake == nil {
-		if names := r.databaseNames(); len(names) > 1 {
-			defer r.link.TakeTurn(ctx, names, time.Until(r.until))()
-		}
+	own := cluster.Work{Code: reflect.ValueOf(work).Pointer()}
+	r.isInTurn = false
+	if _, isDue := own.Due(); (isDue || r.needsTurn) && !isAwaited(ctx) {
+		var end func()
+		r.isInTurn, end = r.takeTurn(ctx, own, r.report, r.until)
+		defer end()
 	}
 	id, err := r.link.NewID(ctx)
 	r.first = cmp.Or(r.first, id)
@@ -59,13 +66,34 @@ func (r *retries) attempt(ctx context.Context, work Work) (*Transaction, error) 
 	return t, t.decide(ctx, work)
 }
 
-// databaseNames returns the databases that the client has registered or entered.
-func (c *Client) databaseNames() []string {
+// takeTurn asks for all databases that the client has registered or entered, if those are several.
+func (c *Client) takeTurn(ctx context.Context, work cluster.Work, report *cluster.Report, until time.Time) (isGranted bool, end func()) {
 	names := slices.Collect(maps.Keys(c.drivers))
 	for name := range c.databases.Range {
 		names = append(names, name.(string))
 	}
-	return set(names)
+	if names = set(names); len(names) < 2 || c.fake != nil {
+		return false, func() {}
+	}
+	return c.link.TakeTurn(ctx, work, names, report, until)
+}
+
+// blocked returns nil unless the attempt has failed after a wait in vain for a lock or for a connection.
+func (t *Transaction) blocked(err error, isInTurn bool) *cluster.Report {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err == nil || t.lastUsed == "" || !t.needs.RanDry() && (!branch.IsContention(err) || t.isNowait(err)) {
+		return nil
+	}
+	others := slices.DeleteFunc(slices.Clone(t.entered), func(name string) bool { return name == t.lastUsed })
+	return &cluster.Report{Entered: append(others, t.lastUsed), InTurn: isInTurn}
+}
+
+// noteUse needs the lock.
+func (t *Transaction) noteUse(participant string) {
+	if t.lastUsed = participant; !slices.Contains(t.entered, participant) {
+		t.entered = append(t.entered, participant)
+	}
 }
 
 // waitAfter pauses before the next attempt, and until no participant is down. Nothing is locked meanwhile.

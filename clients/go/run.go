@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
 	"triumvir.dev/triumvir/internal/tasks"
 	"triumvir.dev/triumvir/internal/worker"
@@ -67,7 +68,7 @@ func (p *program) perform(ctx context.Context, attempt *worker.Run) {
 	t.isCall, t.localAt = r.step.Kind == "call", r.step.database
 	t.isPrompt = r.Failures == 0 // An earlier attempt may have been too slow for that.
 	defer r.Limit(t.isCall)()
-	err := r.decide(ctx)
+	err := r.decideInTurn(ctx)
 	r.EndLease()
 	if r.t.currentPhase() == committed && len(r.t.hooks) > 0 {
 		limited, cancel := context.WithTimeout(ctx, r.Timeout())
@@ -86,6 +87,24 @@ func (p *program) perform(ctx context.Context, attempt *worker.Run) {
 		}
 		r.Log(ctx, level, "triumvir: an attempt has ended with an error", "error", err)
 	}
+}
+
+// decideInTurn first waits for a turn if the step needs one: for half of its time at most, and until the worker stops.
+func (r *stepRun) decideInTurn(ctx context.Context) error {
+	work, isInTurn := cluster.Work{Kind: r.Kind, Step: r.Step}, false
+	if report, isDue := work.Due(); isDue {
+		waiting, cancel := context.WithCancel(r.Limited)
+		defer cancel()
+		defer context.AfterFunc(r.Running(), cancel)()
+		var end func()
+		isInTurn, end = r.client.takeTurn(waiting, work, report, time.Now().Add(r.Timeout()/2))
+		defer end()
+	}
+	err := r.decide(ctx)
+	if report := r.t.blocked(err, isInTurn); report != nil && !r.t.isCall {
+		work.Leave(report)
+	}
+	return err
 }
 
 func (r *stepRun) decide(ctx context.Context) (err error) {

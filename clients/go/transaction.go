@@ -56,6 +56,8 @@ type Transaction struct {
 	alreadyDone error           // what its own Once has found
 	leak        error           // why work may have been committed outside of it
 	wasLost     bool            // whether a database connection has failed
+	entered     []string        // its databases, in the order of their first use
+	lastUsed    string          // where it has probably waited, if it was blocked
 	results     json.RawMessage
 	goroutines  []goroutine // of Go
 	firstError  error       // of the work or of those
@@ -261,9 +263,16 @@ func (t *Transaction) mayRetry(err error) bool {
 		return false
 	}
 	retryOn := t.client.retryOn
-	isTransient := branch.Transient(err, wasLost)
-	for _, shared := range t.branches {
-		isTransient = isTransient && !shared.IsNowait(err)
-	}
+	isTransient := branch.Transient(err, wasLost) && !t.isNowait(err)
 	return errors.Is(err, ErrConflict) || t.isSpoiled() || down(err) != nil || isTransient || retryOn != nil && retryOn(err)
+}
+
+// isNowait reports whether err is that of a statement that did not want to wait for a lock.
+func (t *Transaction) isNowait(err error) bool {
+	for _, shared := range t.branches {
+		if shared.IsNowait(err) {
+			return true
+		}
+	}
+	return false
 }

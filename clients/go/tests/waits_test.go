@@ -1,7 +1,10 @@
 package tests
 
 import (
+	"cmp"
+	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -74,21 +77,135 @@ func TestTheWaitForTheFirstDatabaseEndsWithThePatience(t *testing.T) {
 	})
 }
 
-func TestTransfersInBothDirectionsAllSucceed(t *testing.T) {
+// A bank has one row in each database. The first transfers in the two directions deadlock.
+type bank struct {
+	*shop
+	attempts, halfway atomic.Int32
+}
+
+func newBank(t *testing.T) *bank {
 	for _, name := range databases {
 		execute(name, "drop table if exists balances", "create table balances (n int)", "insert into balances values (0)")
 	}
-	s := wideShop(t, libraries.All[0], "")
-	s.crosswise(24, 2, func(int) string { return "update balances set n = n + 1" })
-	settle(t)
-	for _, name := range databases {
-		equal(t, hasRow(name, "select 1 from balances where n = 24"), true)
+	return &bank{shop: wideShop(t, libraries.All[0], "")}
+}
+
+func (b *bank) transfer(ctx Context, caller int) error {
+	b.attempts.Add(1)
+	for i := range 2 {
+		if err := []Handle{b.orders.Handle, b.stock.Handle}[(caller+i)%2].Exec(ctx, "update balances set n = n + 1"); err != nil {
+			return err
+		}
+		time.Sleep(20 * time.Millisecond)
+		for b.halfway.Add(1); b.halfway.Load() < 2 && ctx.Err() == nil; {
+			time.Sleep(time.Millisecond)
+		}
 	}
+	return nil
+}
+
+func (b *bank) allCommit(callers int, run func(ctx Context, caller int) error) {
+	var all errgroup.Group
+	ctx := limited(b.t)
+	for caller := range callers {
+		all.Go(func() error { return run(ctx, caller) })
+	}
+	ok(b.t, all.Wait())
+	settle(b.t)
+	for _, name := range databases {
+		equal(b.t, hasRow(name, fmt.Sprint("select 1 from balances where n = ", callers)), true)
+	}
+}
+
+func TestTransfersInBothDirectionsAllSucceed(t *testing.T) {
+	b := newBank(t)
+	b.allCommit(24, func(ctx Context, caller int) error {
+		return b.Transact(ctx, func(ctx Context, _ *Transaction) error { return b.transfer(ctx, caller) })
+	})
+}
+
+func TestSteadyTransfersRecoverFromACollision(t *testing.T) {
+	b := newBank(t)
+	b.allCommit(64, func(ctx Context, caller int) error {
+		time.Sleep(time.Duration(caller-3) * 500 * time.Millisecond)
+		return b.Transact(ctx, func(ctx Context, _ *Transaction) error { return b.transfer(ctx, caller) })
+	})
+	// Without recovery, nearly all commit only in a retry, when the load has ended.
+	if attempts := b.attempts.Load(); attempts >= 64+48 {
+		t.Error("attempts:", attempts)
+	}
+}
+
+func TestTransfersAsStepsAllSucceed(t *testing.T) {
+	b := newBank(t)
+	kind := b.Saga(newKind())
+	work(t, kind, triumvir.Plan{Concurrency: 24, Steps: steps(triumvir.Step{
+		Name: "transfer", Retry: triumvir.Retry{Attempts: 5},
+		Do: func(ctx Context, a *Attempt) (any, error) {
+			return nil, b.transfer(ctx, must(strconv.Atoi(a.SagaKey())))
+		},
+	})})
+	b.allCommit(24, func(ctx Context, caller int) error {
+		return errorOf(must(kind.Start(ctx, fmt.Sprint(caller), nil)).Wait(ctx))
+	})
+}
+
+// timeOut fails at orders, after it has entered stock.
+func (s *shop) timeOut(ctx Context) error {
+	statement := either("do $$begin raise sqlstate '55P03'; end$$", "signal sqlstate 'HY000' set mysql_errno = 1205")
+	return cmp.Or(s.orders.Exec(ctx, "select 1"), s.stock.Exec(ctx, "select 1"), s.orders.Exec(ctx, statement))
+}
+
+// withTurns returns a client whose requests for turns get these answers, and the last one from then on.
+func (s *shop) withTurns(answers ...string) (own *triumvir.Client, paths, reports *diary) {
+	paths, reports = &diary{}, &diary{}
+	return throughGateway(s.t, s.config(), func(p passage) (int, string) {
+		if !strings.HasPrefix(p.URL.Path, "/v1/turns/") || p.Method != "PUT" {
+			return p.forward()
+		}
+		paths.note(p.URL.Path)
+		reports.note(regexp.MustCompile(`"entered[^}]*`).FindString(string(p.body)))
+		return 200, answers[min(len(answers), len(paths.all()))-1]
+	}), paths, reports
+}
+
+func TestATurnKeepsItsPlaceAndOnlyJammedWorkWaits(t *testing.T) {
+	s, ctx, failures := plainShop(t), limited(t), 2
+	own, paths, reports := s.withTurns(`{"queued": true}`, `{"granted": true}`, `{"jammed_millis": 600000}`, `{"jammed_millis": 0}`)
+	jammed := func(ctx Context, _ *Transaction) error {
+		if failures--; failures < 0 {
+			return nil
+		}
+		return s.timeOut(ctx)
+	}
+	ok(t, own.Transact(ctx, jammed))
+	failures = 1
+	ok(t, own.Transact(ctx, func(ctx Context, _ *Transaction) error { return own.Transact(triumvir.Independent(ctx), jammed) }))
+	const report = `"entered":["stock","orders"],"in_turn":`
+	equal(t, reports.all(), []string{report + "false", "", report + "true"})
+	equal(t, paths.all()[0], paths.all()[1])
+	ok(t, cmp.Or(own.Transact(ctx, jammed), own.Transact(ctx, jammed)))
+	equal(t, len(paths.all()), 4)
+}
+
+func TestAStopEndsTheWaitForATurn(t *testing.T) {
+	s := plainShop(t)
+	own, paths, _ := s.withTurns(`{"queued": true}`)
+	kind := own.Saga(newKind())
+	stop := work(t, kind, triumvir.Plan{Steps: steps(triumvir.Step{Name: "one", Timeout: 5 * time.Minute, Do: func(ctx Context, a *Attempt) (any, error) {
+		if a.Failures() > 0 {
+			return nil, nil
+		}
+		return nil, s.timeOut(ctx)
+	}})})
+	saga := must(kind.Start(limited(t), "1", nil))
+	until(t, "the step waits", func() bool { return len(paths.all()) > 1 })
+	go stop()
+	reaches(t, saga, "done")
 }
 
 func TestATurnIsOnlyAdvice(t *testing.T) {
 	s := plainShop(t)
-	timeOut := either("do $$begin raise sqlstate '55P03'; end$$", "signal sqlstate 'HY000' set mysql_errno = 1205")
 	for status, body := range map[int]string{200: `{"granted": false}`, 404: `{"retry": "no"}`, 0: ""} {
 		var seen diary
 		own := throughGateway(t, s.config(), func(p passage) (int, string) {
@@ -100,7 +217,7 @@ func TestATurnIsOnlyAdvice(t *testing.T) {
 		})
 		fails(t, own.Transact(limited(t), func(ctx Context, txn *Transaction) error {
 			if seen.note("work"); txn.ID() == txn.FirstAttempt() {
-				return s.orders.Exec(ctx, timeOut)
+				return s.timeOut(ctx)
 			}
 			return errOutOfStock
 		}), errOutOfStock, "")

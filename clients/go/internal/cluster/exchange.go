@@ -63,8 +63,10 @@ func (e *Exchange) changes() bool {
 }
 
 // mayOverlap reports whether a slow request is also sent to the next replica. A second claim would take a second
-// attempt, and a second cancel could undo the saga's successor.
-func (e *Exchange) mayOverlap() bool { return e.Call != CallClaim && !e.IsCancel }
+// attempt, a second cancel could undo the saga's successor, and a second request for a turn would repeat its report.
+func (e *Exchange) mayOverlap() bool {
+	return e.Call != CallClaim && !e.IsCancel && (e.Call != callTurn || e.Method != "PUT")
+}
 
 // An Answer is a document from a replica.
 type Answer struct {

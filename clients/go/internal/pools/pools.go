@@ -93,6 +93,13 @@ func (n *Needs) Wanted(earlier map[string]Source) map[string]Source {
 	return all
 }
 
+// RanDry reports whether the transaction has stopped waiting for a pool.
+func (n *Needs) RanDry() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.ranDry
+}
+
 // NameOf returns the participant for which the transaction has asked this driver, or "".
 func (n *Needs) NameOf(driver any) string {
 	n.mu.Lock()

@@ -69,6 +69,9 @@ func (w *Worker) Work(ctx context.Context) error {
 	return cmp.Or(refusals...)
 }
 
+// Running returns a context that ends when the worker is to stop.
+func (w *Worker) Running() context.Context { return w.running }
+
 // Go calls f in a goroutine for which Work waits. Its context ends when the worker is to stop.
 func (w *Worker) Go(f func(context.Context)) { tasks.Spawn(&w.background, func() { f(w.running) }) }
 
