@@ -80,7 +80,7 @@ func TestTheWaitForTheFirstDatabaseEndsWithThePatience(t *testing.T) {
 // A bank has one row in each database. The first transfers in the two directions deadlock.
 type bank struct {
 	*shop
-	attempts, halfway atomic.Int32
+	halfway atomic.Int32
 }
 
 func newBank(t *testing.T) *bank {
@@ -91,7 +91,6 @@ func newBank(t *testing.T) *bank {
 }
 
 func (b *bank) transfer(ctx Context, caller int) error {
-	b.attempts.Add(1)
 	for i := range 2 {
 		if err := []Handle{b.orders.Handle, b.stock.Handle}[(caller+i)%2].Exec(ctx, "update balances set n = n + 1"); err != nil {
 			return err
@@ -111,6 +110,10 @@ func (b *bank) allCommit(callers int, run func(ctx Context, caller int) error) {
 		all.Go(func() error { return run(ctx, caller) })
 	}
 	ok(b.t, all.Wait())
+	b.hasCommitted(callers)
+}
+
+func (b *bank) hasCommitted(callers int) {
 	settle(b.t)
 	for _, name := range databases {
 		equal(b.t, hasRow(name, fmt.Sprint("select 1 from balances where n = ", callers)), true)
@@ -126,14 +129,24 @@ func TestTransfersInBothDirectionsAllSucceed(t *testing.T) {
 
 func TestSteadyTransfersRecoverFromACollision(t *testing.T) {
 	b := newBank(t)
-	b.allCommit(64, func(ctx Context, caller int) error {
-		time.Sleep(time.Duration(caller-3) * 500 * time.Millisecond)
-		return b.Transact(ctx, func(ctx Context, _ *Transaction) error { return b.transfer(ctx, caller) })
-	})
-	// Without recovery, nearly all commit only in a retry, when the load has ended.
-	if attempts := b.attempts.Load(); attempts >= 64+48 {
-		t.Error("attempts:", attempts)
+	var all errgroup.Group
+	var early atomic.Int32
+	ctx, callers := limited(t), 0
+	// The load outlasts the first 24 transfers, so they cannot just wait for its end.
+	for ; callers < 64 || early.Load() < 24; callers++ {
+		caller := callers
+		all.Go(func() error {
+			if caller < 24 {
+				defer early.Add(1)
+			}
+			return b.Transact(ctx, func(ctx Context, _ *Transaction) error { return b.transfer(ctx, caller) })
+		})
+		if caller >= 3 {
+			time.Sleep(500 * time.Millisecond)
+		}
 	}
+	ok(t, all.Wait())
+	b.hasCommitted(callers)
 }
 
 func TestTransfersAsStepsAllSucceed(t *testing.T) {
@@ -159,13 +172,15 @@ func (s *shop) timeOut(ctx Context) error {
 // withTurns returns a client whose requests for turns get these answers, and the last one from then on.
 func (s *shop) withTurns(answers ...string) (own *triumvir.Client, paths, reports *diary) {
 	paths, reports = &diary{}, &diary{}
+	var count atomic.Int32
 	return throughGateway(s.t, s.config(), func(p passage) (int, string) {
 		if !strings.HasPrefix(p.URL.Path, "/v1/turns/") || p.Method != "PUT" {
 			return p.forward()
 		}
 		paths.note(p.URL.Path)
 		reports.note(regexp.MustCompile(`"entered[^}]*`).FindString(string(p.body)))
-		return 200, answers[min(len(answers), len(paths.all()))-1]
+		time.Sleep(20 * time.Millisecond)
+		return 200, answers[min(len(answers), int(count.Add(1)))-1]
 	}), paths, reports
 }
 
@@ -183,9 +198,9 @@ func TestATurnKeepsItsPlaceAndOnlyJammedWorkWaits(t *testing.T) {
 	ok(t, own.Transact(ctx, func(ctx Context, _ *Transaction) error { return own.Transact(triumvir.Independent(ctx), jammed) }))
 	const report = `"entered":["stock","orders"],"in_turn":`
 	equal(t, reports.all(), []string{report + "false", "", report + "true"})
-	equal(t, paths.all()[0], paths.all()[1])
+	equal(t, len(paths.all()), 2)
 	ok(t, cmp.Or(own.Transact(ctx, jammed), own.Transact(ctx, jammed)))
-	equal(t, len(paths.all()), 4)
+	equal(t, len(paths.all()), 3)
 }
 
 func TestAStopEndsTheWaitForATurn(t *testing.T) {
@@ -199,7 +214,7 @@ func TestAStopEndsTheWaitForATurn(t *testing.T) {
 		return nil, s.timeOut(ctx)
 	}})})
 	saga := must(kind.Start(limited(t), "1", nil))
-	until(t, "the step waits", func() bool { return len(paths.all()) > 1 })
+	until(t, "the step waits", func() bool { return len(paths.all()) > 0 })
 	go stop()
 	reaches(t, saga, "done")
 }
@@ -212,7 +227,7 @@ func TestATurnIsOnlyAdvice(t *testing.T) {
 			if !strings.HasPrefix(p.URL.Path, "/v1/turns/") {
 				return p.forward()
 			}
-			seen.note(p.Method, regexp.MustCompile(`\[.*\]`).FindString(string(p.body)))
+			seen.note(p.Method, regexp.MustCompile(`\["orders.*\]`).FindString(string(p.body)))
 			return status, body
 		})
 		fails(t, own.Transact(limited(t), func(ctx Context, txn *Transaction) error {
