@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/ledger"
 	"triumvir.dev/triumvir/internal/passed"
 	"triumvir.dev/triumvir/internal/tasks"
 )
@@ -43,7 +44,11 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 }
 
 func (t *Transaction) runBlock(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
-	if err := t.begin(ctx, b, conn, passed.DriverOf(conn)); err != nil {
+	driver := passed.DriverOf(conn)
+	if registered := t.client.drivers[b.Participant]; ledger.IsOuter(registered) {
+		driver, b.TakeOuter = registered, sourceOf(registered).Acquire
+	}
+	if err := t.begin(ctx, b, conn, driver); err != nil {
 		return err
 	}
 	if err := b.Work(ctx); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/ledger"
 	"triumvir.dev/triumvir/internal/tasks"
 	"triumvir.dev/triumvir/internal/worker"
 )
@@ -55,6 +56,8 @@ type stepRun struct {
 	step   declaration
 	t      *Transaction
 	result json.RawMessage
+	// These tell a test server that the transaction has ended, and that its hooks have.
+	endCommit, endHooks func()
 
 	// These have the transaction's lock.
 	choice      choice // the marker of a local step replaces it
@@ -68,7 +71,10 @@ func (p *program) perform(ctx context.Context, attempt *worker.Run) {
 	t.isCall, t.localAt = r.step.Kind == "call", r.step.database
 	t.isPrompt = r.Failures == 0 // An earlier attempt may have been too slow for that.
 	defer r.Limit(t.isCall)()
+	r.endCommit, r.endHooks = func() {}, func() {}
 	err := r.decideInTurn(ctx)
+	r.endCommit()
+	defer r.endHooks()
 	r.EndLease()
 	if r.t.currentPhase() == committed && len(r.t.hooks) > 0 {
 		limited, cancel := context.WithTimeout(ctx, r.Timeout())
@@ -136,7 +142,19 @@ func (r *stepRun) work(_ context.Context, t *Transaction) error {
 		return err
 	}
 	r.result = result
+	if held := r.client.testLedger; held != nil {
+		r.announce(held)
+	}
 	return r.checkChoice()
+}
+
+// announce makes a test wait for what follows the step's commit.
+func (r *stepRun) announce(held *ledger.Ledger) {
+	r.t.mu.Lock()
+	defer r.t.mu.Unlock()
+	if r.endCommit = held.Commits.Add(); len(r.t.hooks) > 0 {
+		r.endHooks = held.Hooks.Add()
+	}
 }
 
 func (r *stepRun) callStep() (_ json.RawMessage, err error) {

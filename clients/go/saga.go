@@ -157,6 +157,9 @@ func (h *SagaHandle) describe(ctx context.Context, wait, patience time.Duration)
 		}
 		err = h.client.fetch(ctx, e, &saga)
 	}
+	if held := h.client.testLedger; held != nil && err == nil && !isAwaited(ctx) {
+		_, err = held.Commits.Wait(ctx)
+	}
 	return saga, err
 }
 

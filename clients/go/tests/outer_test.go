@@ -3,12 +3,18 @@ package tests
 import (
 	"cmp"
 	"database/sql"
+	"net/http"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/libraries"
+	"triumvir.dev/triumvir/triumvirpgx"
 	"triumvir.dev/triumvir/triumvirtest"
 )
 
@@ -116,4 +122,76 @@ func TestTheServerCommitsInADatabaseAndRelaysItsOutbox(t *testing.T) {
 	).Client(map[string]any{"served": db.Registered})
 	ok(t, own.Transact(ctx, func(ctx Context, _ *Transaction) error { return outbox.Start(ctx, db.Execer, "order", "1", nil) }))
 	until(t, "the saga has started", func() bool { return errorOf(own.Saga("order").Handle("1").Describe(ctx)) == nil })
+}
+
+func TestAStepThatOutlastsTheOuterTransactionCommitsNothing(t *testing.T) {
+	onlyWithPostgres(t) // A Tx of database/sql does not show its connection.
+	ctx, late := limited(t), newRow()
+	conn := must(pgx.Connect(ctx, dsn("orders")))
+	defer conn.Close(ctx)
+	tx := must(conn.Begin(ctx))
+	db, server := triumvirpgx.WrapTx(tx), triumvirtest.NewServer(t)
+	order := server.Client(map[string]any{"orders": db}).Saga("order")
+	running, rolledBack := make(chan error, 100), make(chan struct{})
+	stop := server.Work(order, triumvir.Plan{Steps: steps(local(func(ctx Context, _ *Attempt) (any, error) {
+		running <- errorOf(db.Exec(ctx, "select 1"))
+		<-rolledBack
+		return nil, errorOf(db.Exec(ctx, late.insert()))
+	}))})
+	must(order.Start(ctx, "1", nil))
+	ok(t, cmp.Or(<-running, tx.Rollback(ctx)))
+	close(rolledBack)
+	stop()
+	late.isNowhere(t)
+	ok(t, conn.Ping(ctx))
+}
+
+func TestPassedPoolsAndIsolationInAnOuterTransaction(t *testing.T) {
+	inOuter(t, func(t *testing.T, s *shop, _ *triumvirtest.Server) {
+		const isolate = "set transaction isolation level serializable"
+		ctx, isolated, passed := limited(t), newRow(), newRow()
+		ok(t, s.Transact(ctx, s.ignoring(isolate, isolated.insert())))
+		ok(t, s.orders.Inner(ctx, func(h Handle) error { return h.Exec(ctx, isolate) }))
+		ok(t, s.Transact(ctx, func(ctx Context, txn *Transaction) error {
+			if _, isSQL := s.orders.Registered.(*sql.DB); isSQL {
+				return txn.At(ctx, "orders", auditors["orders"], func(tx *sql.Tx) error {
+					return cmp.Or(errorOf(tx.Exec(isolate)), errorOf(tx.Exec(passed.insert())))
+				})
+			}
+			pool := must(pgxpool.New(ctx, dsn("orders")))
+			defer pool.Close()
+			return triumvirpgx.At(ctx, txn, "orders", pool, func(tx pgx.Tx) error {
+				tx.LargeObjects()
+				return cmp.Or(errorOf(tx.Exec(ctx, isolate)), errorOf(tx.Exec(ctx, passed.insert())))
+			}, triumvir.Isolation(sql.LevelSerializable))
+		}))
+		s.sees(true, isolated, passed)
+	})
+}
+
+// lateAnswers delays the answer to each commit, and notes when it has arrived.
+type lateAnswers struct{ seen *diary }
+
+func (l lateAnswers) RoundTrip(request *http.Request) (*http.Response, error) {
+	if strings.HasSuffix(request.URL.Path, "/commit") {
+		defer l.seen.note("answer")
+		defer time.Sleep(100 * time.Millisecond)
+	}
+	return http.DefaultTransport.RoundTrip(request)
+}
+
+func TestWaitFollowsTheCommitAndAdvanceTheHooks(t *testing.T) {
+	ctx, server, seen := limited(t), triumvirtest.NewServer(t), &diary{}
+	order := must(triumvir.New(triumvir.Config{Replicas: server.Replicas, Transport: lateAnswers{seen}})).Saga("order")
+	server.Work(order, triumvir.Plan{Steps: steps(triumvir.Step{Name: "one", Do: func(_ Context, a *Attempt) (any, error) {
+		return nil, a.OnCommit(func() {
+			time.Sleep(100 * time.Millisecond)
+			seen.note(a.SagaKey())
+			_, _ = order.Start(ctx, "second", nil) // The diary shows whether it has started.
+		})
+	}})})
+	must(must(order.Start(ctx, "first", nil)).Wait(ctx))
+	equal(t, len(seen.all()) > 0, true)
+	server.Advance(0)
+	equal(t, seen.all(), []string{"answer", "first", "answer", "second"})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/ledger"
 	"triumvir.dev/triumvir/internal/sqltext"
 	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
@@ -30,7 +31,11 @@ func run[T any](
 		}
 	}
 	err = j.handle.Run(ctx, sql, func(ctx context.Context, conn triumvir.Conn) (err error) {
-		result, err = send(ctx, conn.(pgxconn.Session).Pgx)
+		session := conn.(pgxconn.Session)
+		if err := session.CheckOuter(ctx); err != nil || session.Outer != nil && ledger.SetsIsolation(sql) {
+			return err
+		}
+		result, err = send(ctx, session.Pgx)
 		return err
 	}, args...)
 	return result, asPgx(err)

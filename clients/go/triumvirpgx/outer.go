@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"triumvir.dev/triumvir/internal/ledger"
 )
@@ -34,3 +35,15 @@ type outerLoan struct {
 
 func (o outerLoan) Release()                                                     { o.release() }
 func (o outerLoan) BeginTx(ctx context.Context, _ pgx.TxOptions) (pgx.Tx, error) { return o.Begin(ctx) }
+
+func (o outerLoan) Begin(ctx context.Context) (pgx.Tx, error) {
+	inner, err := o.Tx.Begin(ctx)
+	return outerLoan{Tx: inner}, err
+}
+
+func (o outerLoan) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	if ledger.SetsIsolation(sql) {
+		sql = ""
+	}
+	return o.Tx.Exec(ctx, sql, args...)
+}

@@ -35,7 +35,8 @@ func (p *Pool) Acquire(ctx context.Context) (triumvir.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pgxconn.Session{Pgx: pooled.Conn(), Pooled: pooled}, nil
+	outer, _ := pooled.(pgx.Tx)
+	return pgxconn.Session{Pgx: pooled.Conn(), Pooled: pooled, Outer: outer}, nil
 }
 
 func (p *Pool) borrow(ctx context.Context) (loan, error) {

@@ -33,7 +33,10 @@ func (o outer) Route(context.Context) (sqlproxy.Route, error) {
 }
 
 // run hides the end of ctx, at which a driver would close the test's connection.
-func (o outer) run(ctx context.Context, _ string, send func(context.Context, sqlproxy.Runner) error, _ ...any) error {
+func (o outer) run(ctx context.Context, text string, send func(context.Context, sqlproxy.Runner) error, _ ...any) error {
+	if ledger.SetsIsolation(text) {
+		return nil
+	}
 	return send(context.WithoutCancel(ctx), o.tx)
 }
 

@@ -24,10 +24,11 @@ import (
 // and takes no token, so TRIUMVIR_TOKEN_FILE is unset in this process while it runs.
 type Server struct {
 	Replicas []string // its HTTP address, for triumvir.Config
-	// Patience is the real time after which Advance gives up: by default 30 seconds, and at most 10 minutes.
+	// Patience is the real time without progress after which Advance gives up: by default 30 seconds, and at most 10 minutes.
 	Patience time.Duration
 
-	t testing.TB
+	t    testing.TB
+	held *ledger.Ledger
 }
 
 // NewServer starts a server that runs until the end of the test, and then rolls back what is left prepared. It needs
@@ -55,7 +56,7 @@ func NewServer(t testing.TB, options ...Option) *Server {
 			t.Log(p.log())
 		}
 	})
-	return &Server{Replicas: []string{ready.HTTP}, t: t}
+	return &Server{Replicas: []string{ready.HTTP}, t: t, held: held}
 }
 
 // Client returns a client of the server, with the Databases of a [triumvir.Config]. It ignores TRIUMVIR_CREDENTIALS.
@@ -86,10 +87,34 @@ func (s *Server) Work(kind *triumvir.Saga, plan triumvir.Plan) (stop func()) {
 }
 
 // Advance lets the sagas' clock skip this time, from one timer to the next, and returns its new time. Before each jump,
-// and at the end, it waits until no step is due or running. So zero lets the workers finish.
+// and at the end, it waits until no step is due or running. So zero lets the workers finish. At the end, it also
+// waits for the steps' functions for OnCommit.
 //
 // It waits only for these kinds of sagas, if there are any. If a step stays due, the test fails with its last error.
 func (s *Server) Advance(by time.Duration, kinds ...string) time.Time {
+	s.t.Helper()
+	for ; ; by = 0 {
+		// A function for OnCommit can make more steps due.
+		if now := s.move(by, kinds); !s.finishSteps() {
+			return now
+		}
+	}
+}
+
+// finishSteps reports whether functions for OnCommit have run.
+func (s *Server) finishSteps() bool {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), max(s.Patience, 30*time.Second))
+	defer cancel()
+	_, err := s.held.Commits.Wait(ctx)
+	hasRun, failure := s.held.Hooks.Wait(ctx)
+	if err != nil || failure != nil {
+		s.t.Fatal("triumvirtest: the commit of a step, or its function for OnCommit, does not end")
+	}
+	return hasRun
+}
+
+func (s *Server) move(by time.Duration, kinds []string) time.Time {
 	s.t.Helper()
 	body := map[string]any{"advance_millis": by.Milliseconds()}
 	if kinds != nil {
@@ -120,5 +145,5 @@ func (s *Server) Advance(by time.Duration, kinds ...string) time.Time {
 // Skip is [Server.Advance] without waiting for any step, as if all workers were down.
 func (s *Server) Skip(by time.Duration) time.Time {
 	s.t.Helper()
-	return s.Advance(by, []string{}...)
+	return s.move(by, []string{})
 }

@@ -72,3 +72,14 @@ func (u *unprepared) Take(context.Context) (bool, error) {
 }
 
 func (u *unprepared) Holder(context.Context) (string, error) { return "", nil }
+
+// OuterAs calls TakeOuter for a block that needs a session of this type.
+func OuterAs[S Session](ctx context.Context, b *Branch) (own S, err error) {
+	session, err := b.TakeOuter(ctx)
+	own, fits := session.(S)
+	if err == nil && !fits {
+		session.Release(true)
+		err = b.Refuse("the test's transaction belongs to another driver than this block's pool")
+	}
+	return own, err
+}

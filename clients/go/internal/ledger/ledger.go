@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"sync"
 
@@ -26,8 +27,16 @@ func IsOuter(driver any) (is bool) {
 	return is
 }
 
+var isolation = regexp.MustCompile(`(?i)^\s*set\s+transaction\s[^;]*isolation\s+level[^;]*;?\s*$`)
+
+// SetsIsolation reports whether a statement must be left out in a test's transaction, where it would come too late.
+func SetsIsolation(statement string) bool { return isolation.MatchString(statement) }
+
 // A Ledger implements [branch.Fake].
 type Ledger struct {
+	// The server learns that a step commits before its savepoints end, and before its functions for OnCommit run.
+	Commits, Hooks Pending
+
 	mu      sync.Mutex
 	entries map[string]*entry // by the id of the transaction
 	holders map[branch.Message]*branch.Branch

@@ -42,7 +42,12 @@ func (s *SQL) Acquire(ctx context.Context, b *branch.Branch) error {
 		return b.Refuse("the pool is nil")
 	}
 	s.branch, s.proxy.Router = b, lent{s}
-	s.Take = func(ctx context.Context) (branch.Session, error) { return branch.Hold(ctx, pool) }
+	s.Take = func(ctx context.Context) (branch.Session, error) {
+		if b.TakeOuter != nil {
+			return branch.OuterAs[branch.Held](ctx, b)
+		}
+		return branch.Hold(ctx, pool)
+	}
 	return s.Plain.Acquire(ctx, b)
 }
 

@@ -45,6 +45,11 @@ func New(db any, work func(pgx.Tx) error) branch.Conn {
 
 func (b *block) Acquire(ctx context.Context, of *branch.Branch) (err error) {
 	b.branch = of
+	if of.TakeOuter != nil {
+		b.Session, err = branch.OuterAs[pgxconn.Session](ctx, of)
+		b.inner = b.Outer
+		return err
+	}
 	if b.pool != nil {
 		pooled, err := b.pool.Acquire(triumvir.Independent(ctx))
 		if err != nil {
@@ -83,7 +88,7 @@ func (b *block) Work(ctx context.Context) error {
 		if session := b.Pgx.PgConn(); session.TxStatus() == failed && !session.IsClosed() {
 			b.branch.Refuse(branch.Failed)
 		}
-		if b.isLent {
+		if b.isLent && b.Outer == nil {
 			// Sends an empty statement, and closes the driver's Tx.
 			b.branch.Observe(b.inner.Commit(ctx))
 		}

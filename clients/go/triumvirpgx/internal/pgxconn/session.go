@@ -16,14 +16,29 @@ import (
 type Session struct {
 	Pgx    *pgx.Conn
 	Pooled interface{ Release() } // nil for a connection of the application
+	Outer  pgx.Tx                 // the transaction of a test, if the connection has one
+}
+
+// CheckOuter fails once the test has ended its transaction. A statement would then really commit.
+func (s Session) CheckOuter(ctx context.Context) (err error) {
+	if s.Outer != nil {
+		_, err = s.Outer.Exec(ctx, "")
+	}
+	return err
 }
 
 func (s Session) Exec(ctx context.Context, statement string) (int64, error) {
+	if err := s.CheckOuter(ctx); err != nil {
+		return 0, err
+	}
 	tag, err := s.Pgx.Exec(ctx, statement)
 	return tag.RowsAffected(), err
 }
 
 func (s Session) Ask(ctx context.Context, statement string) (string, error) {
+	if err := s.CheckOuter(ctx); err != nil {
+		return "", err
+	}
 	var text sql.NullString
 	err := s.Pgx.QueryRow(ctx, statement, pgx.QueryExecModeExec).Scan(&text)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -67,7 +82,7 @@ func (s Session) Conn() *pgx.Conn             { return s.Pgx }
 func (s Session) Key() any { return s.Pgx }
 
 func (s Session) Release(keep bool) {
-	if !keep {
+	if !keep && s.Outer == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), branch.CleanUp)
 		defer cancel()
 		_ = s.Pgx.Close(ctx)
