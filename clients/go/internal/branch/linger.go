@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"reflect"
 	"sync"
 	"time"
 )
@@ -57,7 +58,7 @@ func execDetached(ctx context.Context, conn Session, statement string, mayLinger
 		conn = plain.session()
 	}
 	h, ok := conn.(Held)
-	if !ok || ctx.Done() == nil || ctx.Err() != nil {
+	if !ok || ctx.Done() == nil || ctx.Err() != nil || !mayLinger && h.isOfPgx() {
 		return conn.Exec(ctx, statement)
 	}
 	var rows int64
@@ -88,4 +89,10 @@ func execDetached(ctx context.Context, conn Session, statement string, mayLinger
 		lingering.add(h.pool, -1)
 	}()
 	return 0, ctx.Err()
+}
+
+// isOfPgx reports whether the driver is that of pgx, which returns at the end of a context by itself.
+func (h Held) isOfPgx() bool {
+	driver := reflect.TypeOf(h.pool.Driver())
+	return driver != nil && driver.Kind() == reflect.Pointer && driver.Elem().PkgPath() == "github.com/jackc/pgx/v5/stdlib"
 }
