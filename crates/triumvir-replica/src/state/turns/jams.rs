@@ -11,6 +11,8 @@ const RECENT: Duration = Duration::from_secs(15);
 const LENGTH_MIN: Duration = Duration::from_secs(15);
 /// A jam that comes back within [`REMEMBERED`] lasts twice as long, up to this.
 const LENGTH_MAX: Duration = Duration::from_secs(240);
+/// A jam lasts at least so long after a retry that has got through, so that it does not end before its backlog.
+const AFTER_RETRY: Duration = Duration::from_secs(10);
 const REMEMBERED: Duration = Duration::from_secs(60);
 const KEPT_MAX: usize = 64;
 const ENTERED_MAX: usize = 16;
@@ -80,6 +82,15 @@ impl Jams {
             .filter(|pair| pair.contains(&name))
             .find(|[held, awaited]| is_awaited(*held) && comes_first(*awaited, *held))
             .map(|pair| pair.map(String::clone))
+    }
+
+    /// Notes that a retry has got through in its turn.
+    pub(super) fn prolong(&mut self, databases: &BTreeSet<String>, now: Instant) {
+        for (name, jam) in &mut self.by_database {
+            if now < jam.until && databases.contains(name) {
+                jam.until = jam.until.max(now + AFTER_RETRY);
+            }
+        }
     }
 
     /// How long one of the `databases` is still jammed.

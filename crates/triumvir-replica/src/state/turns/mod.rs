@@ -38,6 +38,8 @@ struct Queue {
 struct Turn {
     id: u128,
     participants: BTreeSet<String>,
+    /// Whether it came with the report of a blocked attempt.
+    is_retry: bool,
     /// When it was granted. Each request that waits for it has a receiver.
     granted: watch::Sender<Option<Instant>>,
     /// When the turns ahead last made progress.
@@ -66,7 +68,7 @@ impl Turns {
             {
                 queue.note_progress(participants, now);
             }
-            queue.join(id, participants, now)
+            queue.join(id, participants, blocked.is_some(), now)
         });
         while let Some(own) = &mut own
             && (!is_jammed() || knows_of_jam)
@@ -106,6 +108,9 @@ impl Turns {
                 .is_some_and(|since| now < since + UNBLOCKED_MAX)
             {
                 queue.note_progress(&turn.participants, now);
+                if turn.is_retry {
+                    queue.jams.prolong(&turn.participants, now);
+                }
             }
         });
     }
@@ -127,12 +132,14 @@ impl Queue {
         &mut self,
         id: u128,
         participants: &BTreeSet<String>,
+        is_retry: bool,
         now: Instant,
     ) -> Option<watch::Receiver<Option<Instant>>> {
         if self.turns.len() < QUEUED_MAX && self.turns.iter().all(|turn| turn.id != id) {
             self.turns.push(Turn {
                 id,
                 participants: participants.clone(),
+                is_retry,
                 granted: watch::Sender::default(),
                 moved: now,
                 kept_until: now,
@@ -207,6 +214,25 @@ mod tests {
         assert!(take(6, "ab", 7).await, "the turn of a dead caller lapses");
         sleep(TURN_MAX).await;
         assert!(take(6, "a", 0).await && !take(7, "a", 0).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_jam_outlasts_its_retries_but_not_the_first_attempts() {
+        let (turns, both) = (Turns::default(), ["a", "b"].map(String::from));
+        for id in 0..20 {
+            let mut blocked = v1::BlockedAttempt {
+                entered: both.to_vec(),
+                in_turn: id == 1,
+            };
+            blocked.entered.rotate_left(id as usize % 2);
+            let blocked = (id < 10).then_some(&blocked);
+            let answer = turns
+                .take(id, &both.clone().into(), blocked, Instant::now())
+                .await;
+            assert_eq!(answer.jammed_millis > 0, (1..14).contains(&id), "{id}");
+            sleep(Duration::from_secs(3)).await;
+            turns.end(id);
+        }
     }
 
     #[tokio::test(start_paused = true)]
