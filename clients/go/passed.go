@@ -46,7 +46,8 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 func (t *Transaction) runBlock(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
 	driver := passed.DriverOf(conn)
 	if registered := t.client.drivers[b.Participant]; ledger.IsOuter(registered) {
-		driver, b.TakeOuter = registered, sourceOf(registered).Acquire
+		take := sourceOf(registered).Acquire
+		driver, b.TakeOuter = registered, &take
 	}
 	if err := t.begin(ctx, b, conn, driver); err != nil {
 		return err

@@ -61,8 +61,9 @@ type Branch struct {
 	IsPrompt         bool // whether the commit request follows PREPARE at once
 	IsLocal          bool // whether it is a local step, which commits with a marker
 	IsSavepoint      bool // whether its connection is a transaction that a test rolls back
-	// TakeOuter returns that connection, in place of one from the pool that the application has passed.
-	TakeOuter func(context.Context) (Session, error)
+	// TakeOuter returns that connection, in place of one from the pool that the application has passed. As a pointer,
+	// it keeps the type comparable, which the released interface is.
+	TakeOuter *func(context.Context) (Session, error)
 
 	IsOwn    bool   // whether the connection is the application's, and goes to no pool
 	Unfence  string // undoes what Conn.Begin has set in the session

@@ -75,7 +75,7 @@ func (u *unprepared) Holder(context.Context) (string, error) { return "", nil }
 
 // OuterAs calls TakeOuter for a block that needs a session of this type.
 func OuterAs[S Session](ctx context.Context, b *Branch) (own S, err error) {
-	session, err := b.TakeOuter(ctx)
+	session, err := (*b.TakeOuter)(ctx)
 	own, fits := session.(S)
 	if err == nil && !fits {
 		session.Release(true)
