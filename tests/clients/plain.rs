@@ -86,6 +86,8 @@ fn check(report: &str, passed: &str, lane: &str) -> anyhow::Result<()> {
 async fn python() -> anyhow::Result<()> {
     let machine = Machine::with(&[
         "clients/answers.json",
+        "clients/statements.json",
+        "clients/workers.json",
         "clients/python",
         "tests/conftest.py",
     ])
@@ -121,7 +123,13 @@ async fn go() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn node() -> anyhow::Result<()> {
-    let machine = Machine::with(&["clients/answers.json", "clients/node"]).await?;
+    let machine = Machine::with(&[
+        "clients/answers.json",
+        "clients/statements.json",
+        "clients/workers.json",
+        "clients/node",
+    ])
+    .await?;
     // This spares the download. If the checkout has no dependencies either, `npm test` installs them.
     if let Ok(installed) = path("clients/node/node_modules").canonicalize() {
         symlink(
@@ -168,7 +176,7 @@ async fn python_client_installs_without_rust() -> anyhow::Result<()> {
 
         symlink(binary(), root.join("bin/triumvir"))?;
         let report = machine.run("", &["pytest", "installed.py"]).await?;
-        ensure!(report.contains("1 passed"), "{report}");
+        ensure!(report.contains("2 passed"), "{report}");
         fs::remove_file(root.join("bin/triumvir"))?;
         machine
             .run("", &["pip", "uninstall", "--yes", "triumvir-client"])
