@@ -3,11 +3,15 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use triumvir_wire::v1::{self, SagaSchedule};
 use triumvir_wire::{Code, Failure};
 
 use super::{Sagas, Stub};
 use crate::call::CallError;
+
+/// On a busy machine, a test server can take long to greet.
+const CONNECT_MAX: Duration = Duration::from_secs(30);
 
 impl Sagas<'_> {
     /// Moves the clock of a test server, and returns its time. That is not idempotent, so the request is sent once.
@@ -17,9 +21,17 @@ impl Sagas<'_> {
         request: v1::AdvanceClockRequest,
     ) -> Result<u64, crate::ApiError> {
         let mut stub = super::Stub::new(self.0.replicas().current().channel.clone());
-        match stub.advance_clock(request).await {
-            Ok(answer) => Ok(answer.into_inner().now_millis),
-            Err(status) => Err(crate::ApiError::from_status(&status)),
+        let until = Instant::now() + CONNECT_MAX;
+        loop {
+            let error = match stub.advance_clock(request.clone()).await {
+                Ok(answer) => return Ok(answer.into_inner().now_millis),
+                Err(status) => crate::ApiError::from_status(&status),
+            };
+            // With this code, the request was not sent.
+            if error.code != Code::Unreachable || until < Instant::now() {
+                return Err(error);
+            }
+            sleep(Duration::from_millis(100)).await;
         }
     }
 
