@@ -103,8 +103,16 @@ func (r *stepRun) decideInTurn(ctx context.Context) error {
 		defer cancel()
 		defer context.AfterFunc(r.Running(), cancel)()
 		var end func()
-		isInTurn, end = r.client.takeTurn(waiting, work, report, time.Now().Add(r.Timeout()/2))
+		until := time.Now().Add(r.Timeout() / 2)
+		isInTurn, end = r.client.takeTurn(waiting, work, report, until)
 		defer end()
+		if !isInTurn && time.Until(until) <= 0 && work.IsJammed() && r.Local == nil {
+			// Its work would keep the jam alive.
+			work.Leave(&cluster.Report{Entered: []string{}})
+			return r.t.decide(ctx, func(context.Context, *Transaction) error {
+				return errors.New("the step's databases are jammed, and its turn has not come in time")
+			})
+		}
 	}
 	err := r.decide(ctx)
 	if report := r.t.blocked(err, isInTurn); report != nil && !r.t.isCall {

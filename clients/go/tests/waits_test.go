@@ -219,6 +219,20 @@ func TestAStopEndsTheWaitForATurn(t *testing.T) {
 	reaches(t, saga, "done")
 }
 
+func TestAStepThatMissesItsTurnInAJamDoesNotRun(t *testing.T) {
+	s := plainShop(t)
+	own, paths, _ := s.withTurns(`{"queued": true, "jammed_millis": 600000}`)
+	kind := own.Saga(newKind())
+	var runs atomic.Int32
+	work(t, kind, triumvir.Plan{Steps: steps(triumvir.Step{Name: "one", Timeout: 10 * time.Second, Do: func(ctx Context, _ *Attempt) (any, error) {
+		runs.Add(1)
+		return nil, s.timeOut(ctx)
+	}})})
+	must(kind.Start(limited(t), "1", nil))
+	until(t, "the third attempt waits", func() bool { return len(paths.all()) > 1 })
+	equal(t, runs.Load(), int32(1))
+}
+
 func TestATurnIsOnlyAdvice(t *testing.T) {
 	s := plainShop(t)
 	for status, body := range map[int]string{200: `{"granted": false}`, 404: `{"retry": "no"}`, 0: ""} {

@@ -157,6 +157,15 @@ test("a worker's stop ends the wait for a turn", async (test) => {
   assert.deepEqual(await Promise.all([stop(), shop.ending(started)]), [undefined, "done"]);
 });
 
+test("a step that misses its turn in a jam does not run", async (test) => {
+  const answer = () => setTimeout(100, asked.at(-1).id === asked[0].id ? { queued: true, jammed_millis: 600_000 } : { granted: true });
+  const [{ asked, blocked, own }, runs] = [await withTurns(test, answer), []];
+  const saga = own.saga("missed").step("one", (step) => runs.push(step.failures) > 1 || blocked(step), { timeout: 10_000 });
+  shop.working(test, saga);
+  assert.equal(await shop.ending(saga.start(1)), "done");
+  assert.deepEqual(runs, [0, 2]);
+});
+
 test("each retry after a lock timeout asks for a turn, ends it, and goes on without one", async (test) => {
   const turns = { PUT: [], DELETE: [] };
   const released = (id, forward, { method, url }) => {

@@ -138,3 +138,26 @@ def test_the_stop_of_a_worker_ends_its_wait_for_a_turn(stack, triumvir_cluster):
     assert taken[0][1]["blocked"] == AT_ORDERS
     # The second attempt has twice the time of the first.
     assert all(10_000 < asked["wait_millis"] <= 100_000 for _, asked in taken)
+
+
+@having(stacks.REGISTERED[:2])
+def test_a_step_that_misses_its_turn_in_a_jam_does_not_run(stack, triumvir_cluster):
+    async def book(step):
+        runs.append(step.failures)
+        async with stack.at(step, "orders") as orders, stack.at(step, "stock"):
+            await stack.execute(orders, "select 1" if step.failures else TIMEOUT)
+
+    def answer():
+        time.sleep(0.1)
+        return {"queued": True, "jammed_millis": 600_000} if taken[-1][0] == taken[0][0] else {"granted": True}
+
+    async def main():
+        async with flow.working():
+            await flow.reaches(await flow.start(), "done")
+
+    runs = []
+    with answering(triumvir_cluster, answer) as (replicas, taken):
+        stack.client = stack.new_client(replicas)
+        (flow := Flow(stack)).add("book", book, timeout=10)
+        stack.run(main())
+    assert runs == [0, 2]

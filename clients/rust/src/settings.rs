@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use triumvir_client::{Client, Credentials};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, StepHooks};
 use crate::transaction::RetryOn;
 use crate::{Error, Triumvir};
 
@@ -22,6 +22,7 @@ pub struct Builder {
     credentials: Option<Credentials>,
     patience: Option<Duration>,
     retry_on: Option<RetryOn>,
+    pub(crate) step_hooks: StepHooks,
 }
 
 impl Builder {
@@ -73,7 +74,10 @@ impl Builder {
             .credentials(credentials)
             .build();
         let client = client.map_err(|error| Error::Settings(error.to_string()))?;
-        Ok(Triumvir::new(Cluster::new(client, patience), self.retry_on))
+        Ok(Triumvir::new(
+            Cluster::new(client, patience, self.step_hooks),
+            self.retry_on,
+        ))
     }
 }
 

@@ -85,6 +85,13 @@ func (w Work) Due() (report *Report, isDue bool) {
 	return nil, now.Before(j.until)
 }
 
+// IsJammed reports whether every attempt takes a turn now.
+func (w Work) IsJammed() bool {
+	jams.mu.Lock()
+	defer jams.mu.Unlock()
+	return jams.of[w] != nil && time.Now().Before(jams.of[w].until)
+}
+
 // TakeTurn waits until no earlier turn shares a participant, and returns the function that ends this one. A turn is
 // only advice, so the caller goes on whatever the answer is. The report may be nil.
 func (l *Link) TakeTurn(ctx context.Context, work Work, participants []string, report *Report, until time.Time) (isGranted bool, end func()) {

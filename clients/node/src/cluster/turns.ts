@@ -36,6 +36,7 @@ export class Turns {
   private report?: Report;
   private wasBlocked = false;
   private isGranted = false;
+  private isMissed = false;
   private path?: string;
 
   constructor(
@@ -71,6 +72,14 @@ export class Turns {
       this.remember(jammed).until = jammed;
       this.isGranted = answer.granted === true;
     } while (answer.queued && performance.now() < until);
+    this.isMissed = Boolean(answer.queued && answer.jammed_millis);
+  }
+
+  /** Fails the attempt at a step that has missed its turn in a jam, because its work would keep the jam alive. */
+  checkStep(): void {
+    if (!this.isMissed) return;
+    this.noteBlocked([], []);
+    throw new Error("the step's databases are jammed, and its turn has not come in time");
   }
 
   /** Ends the turn, if there is one. */

@@ -167,6 +167,7 @@ export class Worker {
       // Only a step without a marker gets here when the cluster wants it closed.
       if (typeof attempt.local?.close === "string") throw new Refused(attempt.local.close);
       this.abandoned.checkRoom(attempt.key);
+      turns.checkStep();
       const step = Object.assign(transaction, contextOf(attempt, choice, heartbeats));
       return database ? transaction.at(database, (handle) => call(step, handle), { isolation }) : call(step);
     };

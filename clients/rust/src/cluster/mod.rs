@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 use triumvir_client::{ApiError, Client, Code, TxnId, draw_txn};
 use triumvir_wire::{ids, v1};
@@ -25,10 +25,14 @@ const ABORT_MAX: Duration = Duration::from_secs(3);
 /// The bits of a UUIDv7 below its time.
 const RANDOM_BITS: u32 = 80;
 
+/// Each step whose hooks have not ended holds a receiver, so that a test can wait for them.
+pub(crate) type StepHooks = watch::Sender<()>;
+
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) patience: Duration,
+    pub(crate) step_hooks: StepHooks,
     /// The cluster's time in milliseconds, and when it was read. The clock of this machine may be wrong.
     clock: Mutex<Option<(u64, Instant)>>,
     identities: Mutex<HashMap<String, (Arc<Identity>, Instant)>>,
@@ -46,10 +50,11 @@ pub(crate) struct Identity {
 }
 
 impl Cluster {
-    pub(crate) fn new(client: Client, patience: Duration) -> Self {
+    pub(crate) fn new(client: Client, patience: Duration, step_hooks: StepHooks) -> Self {
         Self {
             client,
             patience,
+            step_hooks,
             clock: Mutex::default(),
             identities: Mutex::default(),
             contested: Mutex::default(),

@@ -63,7 +63,7 @@ impl Local {
         let marker = match earlier {
             Some(marker) => marker,
             None => match worked.await {
-                Ok((value, done)) => commit(&table, local, value, done).await?,
+                Ok((value, done)) => commit(cluster, &table, local, value, done).await?,
                 Err(error) => fail(&table, local, error).await?,
             },
         };
@@ -96,6 +96,7 @@ async fn marker_value(claimed: &StepAttempt, work: Running<'_>) -> anyhow::Resul
 
 /// Commits work that has succeeded. Returns the marker that counts, which an earlier attempt may have written.
 async fn commit(
+    cluster: &Cluster,
     table: &Table,
     local: &v1::LocalAttempt,
     value: String,
@@ -113,7 +114,8 @@ async fn commit(
     };
     // The time tells the attempts apart.
     if marker == own && !hooks.is_empty() {
-        tokio::spawn(call_hooks(hooks));
+        let running = cluster.step_hooks.subscribe();
+        tokio::spawn(call_hooks(hooks).map(|()| drop(running)));
     }
     Ok(marker)
 }

@@ -258,9 +258,15 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
         );
         let (blocked, mut turn) = (cluster.take_report(&name), None);
         if blocked.is_some() || cluster.is_jammed(&name) {
-            turn = cluster
-                .take_turn(&name, blocked, Instant::now() + claimed.timeout / 2)
-                .await;
+            let until = Instant::now() + claimed.timeout / 2;
+            turn = cluster.take_turn(&name, blocked, until).await;
+            let is_missed = turn.as_ref().is_some_and(|turn| !turn.is_granted);
+            if is_missed && until <= Instant::now() && cluster.is_jammed(&name) {
+                // Its work would keep the jam alive.
+                cluster.leave_report(name, Default::default());
+                let why = "the step's databases are jammed, and its turn has not come in time";
+                return Err(Error::Conflict(why.to_owned()));
+            }
         }
         let attempt = Attempt::of_step(cluster.clone(), claimed.txn(), claimed.number());
         let (result, done) = attempt
@@ -281,7 +287,9 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
         if !prepared.hooks.is_empty() {
             // Hooks need the outcome. The worker sends the same request, and both get the same answer.
             let (claimed, result) = (claimed.clone(), result.clone());
+            let running = cluster.step_hooks.subscribe();
             tokio::spawn(async move {
+                let _running = running;
                 if claimed.commit(result).await.is_ok() {
                     call_hooks(prepared.hooks).await;
                 }

@@ -7,10 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
 use futures::future::BoxFuture;
-use triumvir_client::{ApiError, Client};
+use triumvir_client::{ApiError, Client, Code, Reason};
 use triumvir_wire::v1;
 
 use super::{participant_options, without_credentials};
+use crate::cluster::StepHooks;
 use crate::{Builder, Credentials, Triumvir};
 
 /// A process of `triumvir test-server`, which ends when this is dropped. It starts quickly, so each test can have its own.
@@ -19,6 +20,7 @@ use crate::{Builder, Credentials, Triumvir};
 #[derive(Debug)]
 pub struct TestServer {
     addresses: Addresses,
+    step_hooks: StepHooks,
     _process: Process,
 }
 
@@ -86,6 +88,7 @@ impl TestServer {
         let line = ready.await??;
         Ok(Self {
             addresses: serde_json::from_str(&line?)?,
+            step_hooks: StepHooks::default(),
             _process: process,
         })
     }
@@ -104,16 +107,20 @@ impl TestServer {
 
     /// The settings for a client of this server.
     pub fn builder(&self) -> Builder {
-        Triumvir::builder()
+        let mut builder = Triumvir::builder();
+        builder.step_hooks = self.step_hooks.clone();
+        builder
             .replicas([self.grpc()])
             .credentials(Credentials::default())
     }
 
     /// Skips `time` for the sagas, from timer to timer. Before each jump, and at the end, the clock waits until no step is
-    /// due or running. So `Duration::ZERO` lets the workers finish.
+    /// due or running. So `Duration::ZERO` lets the workers finish. It also waits for the `on_commit` of their steps, if
+    /// their client comes from [`Self::builder`].
     pub fn advance(&self, time: Duration) -> Advance<'_> {
         let request = v1::AdvanceClockRequest {
             advance_millis: millis(time),
+            wait_millis: 30_000,
             ..Default::default()
         };
         Advance {
@@ -148,7 +155,16 @@ impl<'a> IntoFuture for Advance<'a> {
             // Tests with runtimes of their own can share a server, but no connection.
             let client = Client::builder().replicas([self.server.grpc()]).build();
             let client = client.map_err(triumvir_client::Failure::from)?;
+            let wait = Duration::from_millis(self.request.wait_millis);
             let now = client.sagas().advance_clock(self.request).await?;
+            if tokio::time::timeout(wait, self.server.step_hooks.closed())
+                .await
+                .is_err()
+            {
+                let error =
+                    ApiError::new(Code::SagaConflict, "the `on_commit` of a step does not end");
+                return Err(error.because(Reason::STEP_DUE));
+            }
             Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(now))
         })
     }

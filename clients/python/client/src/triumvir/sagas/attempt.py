@@ -88,9 +88,9 @@ class Attempt:
 
     def take_turn(self) -> Steps[None]:
         """Comes before the function, and leaves it half of the time."""
-        return self._turns.take(
-            self.deadline - self.state.step.millis / 2000, lambda: self.is_stopping() or self.is_lost
-        )
+        until = self.deadline - self.state.step.millis / 2000
+        yield from self._turns.take(until, lambda: self.is_stopping() or self.is_lost)
+        self._turns.check_step(until)
 
     @contextmanager
     def ending_turn(self) -> Iterator[None]:

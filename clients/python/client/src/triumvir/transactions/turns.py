@@ -82,6 +82,13 @@ class Turns:
             if not answer.get("queued") or time.monotonic() >= until:
                 return
 
+    def check_step(self, until: float) -> None:
+        """Fails the attempt at a step that has missed its turn in a jam, because its work would keep the jam alive."""
+        notes = self._notes() if self.id and not self._is_granted else None
+        if notes and until <= time.monotonic() < notes.jammed_until:
+            self._leave({"entered": [], "in_turn": False})
+            raise TimeoutError("the step's databases are jammed, and its turn has not come in time")
+
     def failed(self, error: BaseException, state: State) -> None:
         """Makes a report if the attempt was blocked. That of a step goes to the next attempt of any saga."""
         has_waited = is_blocked(error) and not has_any([*causes(error)], state.retry.refused_locks)
@@ -91,7 +98,10 @@ class Turns:
         entered = [name for name in [*state.databases.entered] if name not in last] + last
         self._was_blocked, self._report = True, {"entered": entered, "in_turn": self._is_granted}
         if state.step.millis:
-            self._keep(REPORT_SECONDS).reports.append((time.monotonic() + REPORT_SECONDS, self._report))
+            self._leave(self._report)
+
+    def _leave(self, report: Document) -> None:
+        self._keep(REPORT_SECONDS).reports.append((time.monotonic() + REPORT_SECONDS, report))
 
     def end(self) -> None:
         """Ends the turn, if there is one. The caller does not wait for the answer."""

@@ -141,6 +141,25 @@ class TurnsTest extends SagaScenario {
         Await.until("the end of the turn", () -> requests.stream().anyMatch(it -> it.method().equals("DELETE")));
     }
 
+    @Test
+    void aStepThatMissesItsTurnInAJamDoesNotRun() throws Exception {
+        var runs = new CountDownLatch(2);
+        Saga saga = withScriptedTurns()
+                .saga(kind())
+                .lease(LONG)
+                .step("transfer", step -> {
+                    runs.countDown();
+                    block();
+                })
+                .timeout(Duration.ofSeconds(10))
+                .build();
+        answers.add("{\"queued\": true, \"jammed_millis\": 600000}");
+        saga.work(SagaScenario::transactStep);
+        saga.start("a", null);
+        Await.until("a second turn", () -> requests.stream().map(Gateway.Request::path).distinct().count() > 1);
+        assertThat(runs.getCount()).isOne();
+    }
+
     /** An instance whose requests for turns wait for {@link #answers}. */
     private Triumvir withScriptedTurns() throws Exception {
         Gateway gateway = gateway();

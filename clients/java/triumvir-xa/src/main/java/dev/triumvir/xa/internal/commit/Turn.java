@@ -15,6 +15,7 @@ import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
@@ -29,6 +30,7 @@ public final class Turn {
     private static final long POLL_NANOS = Duration.ofMillis(50).toNanos();
 
     Runnable afterSuccess = () -> {};
+    boolean isOfStep;
 
     private final Turns turns;
     private final Supplier<String> work;
@@ -40,6 +42,7 @@ public final class Turn {
     private UUID id;
 
     private boolean isGranted;
+    private boolean isMissed;
     private boolean isBlocked;
     private boolean mayHaveCommitted;
 
@@ -91,6 +94,7 @@ public final class Turn {
             isGranted = answer.is("granted", true);
             isQueued = !isGranted && answer.is("queued", true);
         }
+        isMissed = !isGranted && System.nanoTime() - deadline >= 0 && turns.isJammed(work.get());
     }
 
     /** Another thread sends the request, so that this one can stop waiting. Then the answer is empty. */
@@ -109,6 +113,12 @@ public final class Turn {
 
     /** Runs work that begins and ends its own transaction, and ends the turn. */
     public <T> T run(Callable<T> transact) throws Exception {
+        if (isOfStep && isMissed) {
+            // Its work would keep the jam alive.
+            isBlocked = true;
+            end(false);
+            throw new TimeoutException("the step's databases are jammed, and its turn has not come in time");
+        }
         boolean hasSucceeded = false;
         try {
             T result = transact.call();

@@ -67,7 +67,9 @@ public final class Turns {
 
     /** Call it before the transaction of a saga's step begins. */
     public Turn beginStep(Supplier<String> work, Duration patience, BooleanSupplier isStopping) {
-        return begin(work, false, patience, isStopping);
+        Turn turn = begin(work, false, patience, isStopping);
+        turn.isOfStep = true;
+        return turn;
     }
 
     private Turn begin(Supplier<String> work, boolean isRetry, Duration patience, BooleanSupplier isStopping) {
@@ -91,6 +93,10 @@ public final class Turns {
             body.put("blocked", work.reports.remove().body());
         }
         return Optional.of(body);
+    }
+
+    synchronized boolean isJammed(String name) {
+        return works.containsKey(name) && System.nanoTime() - works.get(name).jammedUntil < 0;
     }
 
     synchronized void jammed(String name, long millis) {
