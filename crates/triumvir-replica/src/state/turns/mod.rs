@@ -22,6 +22,8 @@ const STALLED_MAX: Duration = Duration::from_secs(20);
 const ABSENT_MAX: Duration = Duration::from_secs(2);
 /// How often those that wait look for turns that have lapsed, and for a jam.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The longest wait of one request in a jam. Its caller must hear in time that the jam was prolonged.
+const JAMMED_WAIT_MAX: Duration = Duration::from_secs(3);
 const QUEUED_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
@@ -62,6 +64,10 @@ impl Turns {
         let is_jammed = || self.change(|queue, now| !queue.jams.left(participants, now).is_zero());
         // Work that was blocked may not have heard of a jam that has begun before.
         let knows_of_jam = blocked.is_none() && is_jammed();
+        let until = match knows_of_jam {
+            true => until.min(Instant::now() + JAMMED_WAIT_MAX),
+            false => until,
+        };
         let mut own = self.change(|queue, now| {
             if let Some(blocked) = blocked
                 && queue.jams.report(&blocked.entered, blocked.in_turn, now)
@@ -233,6 +239,17 @@ mod tests {
             sleep(Duration::from_secs(3)).await;
             turns.end(id);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_far_back_in_the_queue_keeps_hearing_of_the_jam() {
+        let turns = Turns::default();
+        for entered in [["a", "b"], ["b", "a"]] {
+            turns.change(|queue, now| queue.jams.report(&entered.map(String::from), true, now));
+        }
+        assert!(take(&turns, 1, "ab", 0).await.granted);
+        let answer = take(&turns, 2, "ab", 20).await;
+        assert_eq!((answer.queued, answer.jammed_millis), (true, 12_000));
     }
 
     #[tokio::test(start_paused = true)]
