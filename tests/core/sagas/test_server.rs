@@ -70,6 +70,26 @@ async fn a_year_passes_from_timer_to_timer() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_wait_of_the_clock_begins_again_at_each_jump() -> anyhow::Result<()> {
+    let (_server, orders) = start(&[]).await?;
+    orders.start("1").await?;
+    let worker = async {
+        loop {
+            let attempt = orders.claim(&[call("bill")], "bill").await?;
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            orders
+                .choose(&attempt, json!({"goto": "bill", "after_millis": DAY}))
+                .await?;
+        }
+    };
+    let request = json!({"advance_millis": 60 * DAY, "wait_millis": 5000});
+    tokio::select! {
+        failed = worker => failed,
+        moved = orders.0.post("clock", request) => moved.map(drop),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_schedule_fires_at_each_of_its_times() -> anyhow::Result<()> {
     let (_server, orders) = start(&[]).await?;
     let now = orders.0.post("clock", json!({})).await?["now_millis"].as_u64();
