@@ -45,6 +45,8 @@ export async function assertRows(n, orders, stock = orders) {
 
 /** A client behind a gateway. `change` gets the last word of the path, and returns a status and a document. */
 export async function behindGateway(test, change, options) {
+  let hasEnded = false;
+  test.after(() => (hasEnded = true));
   const address = await serve(test, async (request, response) => {
     const body = await text(request);
     const sent = { method: request.method, headers: { "content-type": "application/json" }, body: body || undefined };
@@ -53,8 +55,13 @@ export async function behindGateway(test, change, options) {
       const document = await answer.json();
       return document.retry === "same-request" ? setTimeout(50).then(forward) : [answer.status, document];
     };
-    const [status, document] = await change(request.url.split("/").at(-1), forward, request, body);
-    response.writeHead(status).end(JSON.stringify(document));
+    try {
+      const [status, document] = await change(request.url.split("/").at(-1), forward, request, body);
+      response.writeHead(status).end(JSON.stringify(document));
+    } catch (error) {
+      // A worker's last claim can outlast its test, and the cluster.
+      if (!hasEnded) throw error;
+    }
   });
   return client({ replicas: [address], ...options });
 }
