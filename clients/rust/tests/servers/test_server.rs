@@ -13,6 +13,7 @@ use triumvir::testing::{TestServer, with_workers};
 use triumvir::{Database, Reason, SagaState, SagaStep};
 
 use crate::libraries::{Library as _, url};
+use crate::shop::Shop;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -33,6 +34,29 @@ async fn a_year_of_a_subscription() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test]
+async fn advance_returns_after_the_hooks_of_steps() -> Result<()> {
+    let (server, shop) = Shop::<PgPool>::for_local_steps().await?;
+    let ended = Arc::new(AtomicU32::new(0));
+    let hook = |ended: Arc<AtomicU32>| async move {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        ended.fetch_add(1, Relaxed);
+    };
+    let kind = |name| shop.triumvir.saga::<()>(name);
+    let sagas = [
+        kind("a").step("mail", async |tx, _| Ok(tx.on_commit(hook(ended.clone()))?)),
+        kind("b").local("mail", &shop.orders, async |tx, _| {
+            Ok(tx.on_commit(hook(ended.clone()))?)
+        }),
+    ];
+    for (count, saga) in (1..).zip(&sagas) {
+        saga.start("1", &()).await?;
+        with_workers([saga.work()], async { Ok(server.advance(DAY).await?) }).await?;
+        assert_eq!(ended.load(Relaxed), count);
+    }
+    Ok(())
 }
 
 #[sqlx::test(migrations = false)]
