@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use triumvir_wire::copies::CopiesView;
-use triumvir_wire::released::copy_fault as fault;
+use triumvir_wire::released::{Symptom, copy_fault as fault};
 use triumvir_wire::v1::{CopyFault, Finding, ParticipantCopies, ParticipantStatus};
 
 use crate::finding::{argument, critical, warning};
@@ -18,7 +18,10 @@ pub const NO_SESSION: &str =
 const START: &str = "start a copy with the settings of the others, on any machine. If the replicas run the copies, start \
                      those that are down. If a copy runs, read its log";
 
-/// Words in the reason why a store cannot be used, in lower case, and what to do then. The first match counts.
+const UNLOCK: &str =
+    "end the database session that has locked the journal, such as a migration or a restore";
+
+/// Words and settings of servers and their drivers, in lower case, and what to do then. The first match counts.
 const REPAIRS: &[(&[&str], &str)] = &[
     (
         &["pg_hba.conf", "not allowed to connect"],
@@ -36,10 +39,6 @@ const REPAIRS: &[(&[&str], &str)] = &[
     (
         &["default_transaction_read_only"],
         "turn that setting off. Managed services turn it on when the disk is nearly full",
-    ),
-    (
-        &["as many prepared transactions"],
-        "look in pg_prepared_xacts for those that other programs have left, or raise the setting",
     ),
     (
         &["sync_binlog", "innodb_flush_log"],
@@ -71,21 +70,7 @@ const REPAIRS: &[(&[&str], &str)] = &[
         &["too many c", "connection slots"],
         "close idle connections, or raise the server's limit of connections",
     ),
-    (
-        &[
-            "locked the journal",
-            "journal is locked",
-            "for a lock",
-            "metadata lock",
-            "lock wait",
-        ],
-        "end the database session that has locked the journal, such as a migration or a restore",
-    ),
-    (
-        &["takes more than"],
-        "check that no firewall drops new connections from the adapter's machine, that the server is not overloaded, \
-         and that no session has locked it, as a backup may",
-    ),
+    (&["metadata lock", "lock wait"], UNLOCK),
     (
         &["permission denied", "command denied"],
         "grant the adapter's account the missing privilege",
@@ -94,14 +79,24 @@ const REPAIRS: &[(&[&str], &str)] = &[
 
 /// What to do about a database, broker or service that cannot be used for this reason.
 pub(crate) fn repair(why: &str) -> &'static str {
-    let why = why.to_lowercase();
+    let lower = why.to_lowercase();
     let mut repairs = REPAIRS.iter();
-    let found = repairs.find(|(words, _)| words.iter().any(|word| why.contains(word)));
-    found.map_or(
-        "check that the server runs and answers, that the URL is right, and that no firewall blocks new connections \
-         from the adapter's machine. The adapter's log says more",
-        |(_, repair)| repair,
-    )
+    let found = repairs.find(|(words, _)| words.iter().any(|word| lower.contains(word)));
+    match (found, Symptom::of(why)) {
+        (Some((_, repair)), _) => repair,
+        (None, Some(Symptom::NoRoom)) => {
+            "look in pg_prepared_xacts for those that other programs have left, or raise the setting"
+        }
+        (None, Some(Symptom::Locked | Symptom::LockedBy | Symptom::Blocked)) => UNLOCK,
+        (None, Some(Symptom::Slow)) => {
+            "check that no firewall drops new connections from the adapter's machine, that the server is not overloaded, \
+             and that no session has locked it, as a backup may"
+        }
+        (None, None) => {
+            "check that the server runs and answers, that the URL is right, and that no firewall blocks new connections \
+             from the adapter's machine. The adapter's log says more"
+        }
+    }
 }
 
 fn is_loss(fault: CopyFault) -> bool {

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
+use triumvir_wire::released::says_batch;
 
 use crate::records::{Limits, Record, Route};
 use crate::usage::Size;
@@ -17,6 +18,8 @@ use crate::{Mark, part};
 
 /// The messages, as JSON, by transaction and by their number in it.
 const CONTENT: TableDefinition<'_, (u128, u32), &str> = TableDefinition::new("messages_content");
+/// The keys of those whose part had the field `batch`, unless their id says the same. The values are empty.
+const MERGED: TableDefinition<'_, (u128, u32), &str> = TableDefinition::new("messages_merged");
 /// The outbox: the keys of the committed messages that the broker has not confirmed.
 const OUTBOX: TableDefinition<'_, u64, (u128, u32)> = TableDefinition::new("messages_outbox");
 /// The position of the last confirmed message in each store of the broker. No message of the outbox is
@@ -33,7 +36,7 @@ const LAST: &str = "last";
 /// Whether `table` stays when a journal in a database is given up. Those of the messages do: nobody else has them.
 #[must_use]
 pub fn survives(table: &str) -> bool {
-    let messages = [CONTENT.name(), OUTBOX.name(), BATCH.name()];
+    let messages = [CONTENT.name(), MERGED.name(), OUTBOX.name(), BATCH.name()];
     messages.contains(&table) || [MARKS.name(), ROUTES.name(), LIMITS.name()].contains(&table)
 }
 
@@ -56,6 +59,8 @@ pub(crate) struct Waiting {
     pub(crate) message: Record,
     pub(crate) size: Size,
     key: (u128, u32),
+    /// Whether it has a row in [`MERGED`].
+    is_listed: bool,
 }
 
 /// The batch that was last given to a broker with receipts.
@@ -92,6 +97,11 @@ impl LastBatch {
 }
 
 impl Waiting {
+    /// Whether it came in the batch of an application's outbox, whose messages have nothing to do with each other.
+    pub(crate) fn is_merged(&self) -> bool {
+        self.is_listed || says_batch(self.txn())
+    }
+
     pub(crate) fn txn(&self) -> TxnId {
         TxnId::from_u128(self.key.0)
     }
@@ -158,10 +168,19 @@ impl Journal {
     }
 
     /// Stores the messages of a transaction, together with the vote.
-    pub(crate) fn prepare(&self, txn: TxnId, texts: Vec<String>, size: Size) -> Write {
+    pub(crate) fn prepare(
+        &self,
+        txn: TxnId,
+        texts: Vec<String>,
+        size: Size,
+        is_batch: bool,
+    ) -> Write {
         Write::new(bytes(size), move |write| {
             for (number, text) in (1..).zip(&texts) {
                 write.insert(CONTENT, (txn.as_u128(), number), text.as_str())?;
+                if is_batch && !says_batch(txn) {
+                    write.insert(MERGED, (txn.as_u128(), number), "")?;
+                }
             }
             Ok(())
         })
@@ -182,8 +201,12 @@ impl Journal {
     /// Forgets the messages of an aborted transaction.
     pub(crate) fn abort(&self, txn: TxnId, size: Size) -> Write {
         Write::new(64 * size.messages as usize, move |write| {
+            let has_merged = existing(&write.read_earlier()?, MERGED)?.is_some();
             for number in 1..=size.messages {
                 write.remove(CONTENT, (txn.as_u128(), number))?;
+                if has_merged {
+                    write.remove(MERGED, (txn.as_u128(), number))?;
+                }
             }
             Ok(())
         })
@@ -202,11 +225,17 @@ impl Journal {
             let last: &mut u64 = highest.entry(store).or_default();
             *last = position.max(*last);
         }
-        let keys: Vec<_> = confirmed.iter().map(|one| (one.number, one.key)).collect();
+        let keys: Vec<_> = confirmed
+            .iter()
+            .map(|one| (one.number, one.key, one.is_listed))
+            .collect();
         Write::new(64 * keys.len(), move |write| {
-            for (number, key) in keys {
+            for (number, key, is_listed) in keys {
                 write.remove(OUTBOX, number)?;
                 write.remove(CONTENT, key)?;
+                if is_listed {
+                    write.remove(MERGED, key)?;
+                }
             }
             for (store, position) in &highest {
                 write.insert(MARKS, store.as_str(), *position)?;
@@ -268,12 +297,18 @@ impl Journal {
     /// The messages of a batch in doubt.
     pub(crate) fn members(&self, batch: &LastBatch) -> Result<Vec<Waiting>, StorageError> {
         let (read, mut members) = (self.database.read()?, Vec::new());
+        let merged = existing(&read, MERGED)?;
         if let (Some(outbox), Some(content)) = (existing(&read, OUTBOX)?, existing(&read, CONTENT)?)
         {
             for (first, last) in &batch.runs {
                 for entry in outbox.range(*first..=*last)? {
                     let (place, key) = entry?;
-                    members.push(self.read(&content, place.value(), key.value())?);
+                    members.push(self.read(
+                        &content,
+                        merged.as_ref(),
+                        place.value(),
+                        key.value(),
+                    )?);
                 }
             }
         }
@@ -313,10 +348,11 @@ impl Journal {
         else {
             return Ok(Vec::new());
         };
+        let merged = existing(&read, MERGED)?;
         let (mut waiting, mut sum) = (Vec::new(), 0);
         for entry in outbox.range(from..)?.take(max) {
             let (place, key) = entry?;
-            let one = self.read(&content, place.value(), key.value())?;
+            let one = self.read(&content, merged.as_ref(), place.value(), key.value())?;
             sum += one.size.bytes;
             waiting.push(one);
             if sum > BATCH_BYTES_MAX {
@@ -333,11 +369,11 @@ impl Journal {
         else {
             return Ok(Vec::new());
         };
-        let mut waiting = Vec::new();
+        let (merged, mut waiting) = (existing(&read, MERGED)?, Vec::new());
         for entry in outbox.iter()? {
             let (place, key) = entry?;
             if key.value().0 == txn.as_u128() {
-                waiting.push(self.read(&content, place.value(), key.value())?);
+                waiting.push(self.read(&content, merged.as_ref(), place.value(), key.value())?);
             }
         }
         Ok(waiting)
@@ -360,6 +396,7 @@ impl Journal {
     fn read(
         &self,
         content: &impl ReadableTable<(u128, u32), &'static str>,
+        merged: Option<&impl ReadableTable<(u128, u32), &'static str>>,
         place: u64,
         key: (u128, u32),
     ) -> Result<Waiting, StorageError> {
@@ -374,6 +411,11 @@ impl Journal {
             message: message.map_err(|why| corrupted(&why))?,
             size: Size::of(text.value()),
             key,
+            is_listed: merged
+                .map(|table| table.get(key))
+                .transpose()?
+                .flatten()
+                .is_some(),
         })
     }
 }

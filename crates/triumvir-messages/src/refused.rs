@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use triumvir_adapter::outbox::is_batch;
 use triumvir_participant::TxnId;
 
 use crate::journal::Waiting;
@@ -26,6 +25,8 @@ struct State {
     waiting: BTreeMap<u64, (TxnId, Arc<str>)>,
     /// Those of them that are refused for what they are, and not for their destination or another message.
     culprits: BTreeSet<u64>,
+    /// Those of them that came in the batch of an outbox.
+    merged: BTreeSet<u64>,
     /// When the log has named them, and how many there were.
     logged: Option<(Instant, usize)>,
 }
@@ -55,6 +56,7 @@ impl Refused {
     pub(crate) fn add(&self, one: &Waiting, waits_for: Arc<str>) {
         let mut state = self.lock();
         state.waiting.insert(one.number, (one.txn(), waits_for));
+        state.merged.extend(one.is_merged().then_some(one.number));
     }
 
     /// Notes that `one` itself is the cause, or no longer.
@@ -77,6 +79,7 @@ impl Refused {
         for one in ended {
             state.waiting.remove(&one.number);
             state.culprits.remove(&one.number);
+            state.merged.remove(&one.number);
         }
     }
 
@@ -87,7 +90,11 @@ impl Refused {
         let mut all: BTreeMap<_, _> = all
             .map(|(txn, waits_for)| (*txn, waits_for.to_string()))
             .collect();
-        for (txn, text) in all.iter_mut().filter(|(txn, _)| is_batch(**txn)) {
+        let merged = state.merged.iter().take(LISTED_MAX);
+        let batches: BTreeSet<_> = merged
+            .filter_map(|number| Some(state.waiting.get(number)?.0))
+            .collect();
+        for (txn, text) in all.iter_mut().filter(|(txn, _)| batches.contains(txn)) {
             let share = state.share(*txn);
             if let Some((_, waits_for)) = share.first().map(|first| &state.waiting[first]) {
                 let count = share.len();

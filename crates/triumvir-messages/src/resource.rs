@@ -9,7 +9,6 @@ use std::time::UNIX_EPOCH;
 use tokio::sync::{self, Notify, watch};
 use tokio::task::JoinSet;
 use triumvir_adapter::Cluster;
-use triumvir_adapter::outbox::is_batch;
 use triumvir_participant::{
     BranchId, Config, DataFolder, Decision, Finding, Lease, ParticipantKind, Payload, Prepared,
     Recovered, Refusal, Registered, Resource, ResourceError, StorageError, TxnId, Unfinished,
@@ -19,7 +18,7 @@ use triumvir_wire::document::prepared::is_plain;
 
 use crate::findings::Outage;
 use crate::inherited::{self, Inherited};
-use crate::journal::Journal;
+use crate::journal::{Journal, Waiting};
 use crate::records::{Broker, Owner};
 use crate::refused::Refused;
 use crate::routes::{NO_DESTINATION, Routes};
@@ -126,8 +125,12 @@ impl<B: Broker> Messages<B> {
 }
 
 impl<B: Broker> Shared<B> {
-    /// Checks the messages of a part. Returns their JSON documents and their size.
-    async fn check(&self, txn: TxnId, payload: &[u8]) -> Result<(Vec<String>, Size), Refusal> {
+    /// Checks the messages of a part. Returns their JSON documents, their size, and whether they are the batch of an outbox.
+    async fn check(
+        &self,
+        txn: TxnId,
+        payload: &[u8],
+    ) -> Result<(Vec<String>, Size, bool), Refusal> {
         if self.inherited.contains(txn) {
             let detail = "a former journal has voted on this transaction";
             return Err(Refusal::new("interrupted", detail).retryable());
@@ -154,7 +157,11 @@ impl<B: Broker> Shared<B> {
                 checked => checked.map_err(|refusal| part::blame(refusal, None, is_batch))?,
             }
         }
-        Ok((texts.into_iter().map(str::to_owned).collect(), size))
+        Ok((
+            texts.into_iter().map(str::to_owned).collect(),
+            size,
+            is_batch,
+        ))
     }
 
     /// Names the first message that `to` refuses. Otherwise the relay of an outbox would need many aborts to find it.
@@ -249,7 +256,8 @@ impl<B: Broker> Resource for Messages<B> {
     }
 
     fn settles_in_parts(&self, txn: TxnId) -> bool {
-        is_batch(txn)
+        let left = self.shared.journal.waiting_of(txn).unwrap_or_default();
+        left.iter().any(Waiting::is_merged)
     }
 
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
@@ -270,11 +278,15 @@ impl<B: Broker> Resource for Messages<B> {
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
-        let (texts, size) = self.shared.check(branch.txn, &work).await?;
+        let (texts, size, is_batch) = self.shared.check(branch.txn, &work).await?;
         self.shared.usage.reserve(branch.txn, size)?;
         Ok(Prepared::Yes {
             results: Payload::from([]),
-            write: Some(self.shared.journal.prepare(branch.txn, texts, size)),
+            write: Some(
+                self.shared
+                    .journal
+                    .prepare(branch.txn, texts, size, is_batch),
+            ),
         })
     }
 

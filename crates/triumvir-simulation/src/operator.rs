@@ -85,7 +85,7 @@ async fn close(client: &Client) {
     }));
     while let Err(failure) = client.lost(close.clone(), "as soon as possible").await
         // The answer to an earlier call was lost.
-        && !failure.detail.contains("closed already")
+        && !is_closed(client).await
     {
         tracing::info!(%failure, "the operator tries again");
         sleep(AGAIN).await;
@@ -98,4 +98,11 @@ async fn insist<T, F: Future<Output = Result<T, Failure>>>(step: impl Fn() -> F)
         tracing::info!(%failure, "the operator tries again");
         sleep(AGAIN).await;
     }
+}
+
+/// The state of a restored cluster begins with an open restore, so one replica that has it as closed is proof.
+async fn is_closed(client: &Client) -> bool {
+    let replicas = client.status().await.into_iter();
+    let mut answers = replicas.filter_map(|one| one.status.ok());
+    answers.any(|status| status.feature_level > 0 && !status.restore_unfinished)
 }

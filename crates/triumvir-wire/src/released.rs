@@ -3,6 +3,8 @@
 
 pub use triumvir_protocol::sagas::released::{says_took_effect, took_effect};
 
+use triumvir_protocol::TxnId;
+
 use crate::document::publish::Blame;
 use crate::versions::{FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
 use crate::{Code, Failure, Reason, v1};
@@ -80,9 +82,100 @@ pub fn before_saga_key(action: &str) -> Option<&str> {
     head.contains(" saga ").then_some(head)
 }
 
+/// The last six hexadecimal digits of an id, which are otherwise random.
+const BATCH_MASK: u128 = 0xff_ffff;
+const BATCH_MARK: u128 = 0x0b_a7c4;
+
+/// Makes an id that says `"batch": true` to a released adapter. One can take over the journal during an upgrade.
+#[must_use]
+pub fn mark_batch(txn: TxnId) -> TxnId {
+    TxnId::from_u128(txn.as_u128() & !BATCH_MASK | BATCH_MARK)
+}
+
+/// Whether a released relay means a batch by this id. By chance, that is also true for one in 16 million other ids.
+#[must_use]
+pub fn says_batch(txn: TxnId) -> bool {
+    txn.as_u128() & BATCH_MASK == BATCH_MARK
+}
+
+/// What an adapter has found out about its server by itself. The released errors of adapters have only a text, so these
+/// values travel as fixed words in it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Symptom {
+    /// No further transaction can be prepared.
+    NoRoom,
+    /// A statement on the journal has failed at the lock of an unknown session.
+    Locked,
+    /// The same, before the names of the sessions.
+    LockedBy,
+    /// A statement is still waiting for a lock.
+    Blocked,
+    /// A call has not returned in time.
+    Slow,
+}
+
+impl Symptom {
+    fn words(self) -> &'static str {
+        match self {
+            Self::NoRoom => "as many prepared transactions",
+            Self::Locked => "another session has locked the journal",
+            Self::LockedBy => "the journal is locked by",
+            Self::Blocked => "waits for a lock",
+            Self::Slow => "takes more than",
+        }
+    }
+
+    /// The one in the text of an adapter's error.
+    #[must_use]
+    pub fn of(why: &str) -> Option<Self> {
+        let all = [
+            Self::NoRoom,
+            Self::Locked,
+            Self::LockedBy,
+            Self::Blocked,
+            Self::Slow,
+        ];
+        all.into_iter().find(|one| why.contains(one.words()))
+    }
+}
+
+impl std::fmt::Display for Symptom {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.words())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn symptoms_and_the_ids_of_batches_are_read_as_released() {
+        for (why, symptom) in [
+            (
+                "the server has as many prepared transactions as",
+                Symptom::NoRoom,
+            ),
+            (
+                "another session has locked the journal, for example",
+                Symptom::Locked,
+            ),
+            ("the journal is locked by session 7", Symptom::LockedBy),
+            (
+                "a write to the journal waits for a lock of session 7",
+                Symptom::Blocked,
+            ),
+            (
+                "a statement on the journal takes more than 2s",
+                Symptom::Slow,
+            ),
+        ] {
+            assert_eq!(Symptom::of(why), Some(symptom));
+        }
+        let plain = TxnId::from_u128(0x7700_0001);
+        assert_eq!(mark_batch(plain).as_u128(), 0x770b_a7c4);
+        assert!(says_batch(mark_batch(plain)) && !says_batch(plain));
+    }
 
     #[test]
     fn the_texts_of_logins_and_of_the_audit_log_are_read_as_released() {

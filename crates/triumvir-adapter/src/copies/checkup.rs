@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
+use triumvir_wire::released::Symptom;
 use triumvir_wire::v1::CopyFault;
 
 use super::standby::Copy;
@@ -130,7 +131,7 @@ impl<S: JournalServer> Copy<S> {
                 if !self.checkups.is_ailing() {
                     self.set_ailment(Some((
                         fault,
-                        format!("{what} takes more than {PATIENCE:?}"),
+                        format!("{what} {} {PATIENCE:?}", Symptom::Slow),
                     )));
                 }
                 step.await

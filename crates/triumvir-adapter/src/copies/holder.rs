@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 use triumvir_faults::database::DatabaseFault;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{Changes, Header, Job, Wanted};
+use triumvir_wire::released::Symptom;
 use triumvir_wire::v1::CopyFault;
 
 use super::standby::Copy;
@@ -200,7 +201,7 @@ impl<S: JournalServer> Copy<S> {
             return done;
         }
         if !self.checkups.is_ailing() {
-            let why = format!("a statement on the journal takes more than {SLOW:?}");
+            let why = format!("a statement on the journal {} {SLOW:?}", Symptom::Slow);
             self.set_ailment(Some((CopyFault::Database, why)));
         }
         self.checkups.due.notify_one();

@@ -8,9 +8,6 @@ use crate::connect::connection::DatabaseError;
 
 const LOCK_WAIT_TIMEOUT: u16 = 1205;
 
-pub(super) const LOCKED: &str = "another session has locked the journal, for example with LOCK TABLES or \
-    FLUSH TABLES WITH READ LOCK";
-
 /// See [`JournalServer::look`](triumvir_adapter::copies::JournalServer::look).
 ///
 /// A replica that is promoted is another server, and nothing tells it from one with a dump. So only the name of the

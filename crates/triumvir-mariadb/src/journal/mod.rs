@@ -13,6 +13,7 @@ use triumvir_adapter::copies::{Found, JournalServer, Lock, PreparedWork, Signs};
 use triumvir_adapter::database::Missed;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
+use triumvir_wire::released::Symptom;
 
 use self::link::Link;
 pub(crate) use self::locks::TermLocks;
@@ -205,7 +206,10 @@ impl JournalServer for Journal {
 
 fn reason(error: DatabaseError) -> String {
     if look::is_lock_timeout(&error) {
-        return look::LOCKED.to_owned();
+        return format!(
+            "{}, for example with LOCK TABLES or FLUSH TABLES WITH READ LOCK",
+            Symptom::Locked
+        );
     }
     let (Missed::Database(why) | Missed::Problem(why)) = error.into();
     why

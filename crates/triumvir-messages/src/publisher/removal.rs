@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use triumvir_adapter::outbox::is_batch;
 use triumvir_participant::{Decision, TxnId};
 
 use super::{Ended, reach};
@@ -25,7 +24,9 @@ impl<B: Broker> Shared<B> {
         let mut doubt = self.outbox.lock().await;
         let (mut waiting, open) = (self.journal.waiting_of(txn)?, self.journal.last_batch()?);
         if !waiting.iter().any(|one| open.contains(one)) {
-            if is_batch(txn) && !matches!(*self.link.borrow(), Link::Down(_)) {
+            if waiting.iter().any(Waiting::is_merged)
+                && !matches!(*self.link.borrow(), Link::Down(_))
+            {
                 let share = self.refused.share(txn);
                 waiting.retain(|one| share.binary_search(&one.number).is_ok());
                 if waiting.is_empty() {

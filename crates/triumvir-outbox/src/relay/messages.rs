@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use triumvir_adapter::outbox::mark_batch;
 use triumvir_client::{AbortCause, Code, CommitError, NoReason, payload};
 use triumvir_wire::document::publish::{Blame, MESSAGES_MAX, Record, Value};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
@@ -105,7 +104,7 @@ impl<T: Table> Relay<T> {
         let transaction = self.shared.client.transaction();
         let transaction = transaction.at(self.at.name(), payload(part));
         let rows = batch.iter().map(row_of);
-        let txn = mark_batch(self.shared.client.draw_txn());
+        let txn = released::mark_batch(self.shared.client.draw_txn());
         match self.commit(txn, transaction, rows).await {
             Ok(()) => Ok(count == admitted.len()),
             Err(error) => self.blame(batch, says_batch, &error).await.map(|()| false),

@@ -1,9 +1,12 @@
 //! Finds out which database a copy is connected to, where its journal is, and what keeps that from being written.
 
+use std::sync::LazyLock;
+
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use triumvir_adapter::copies::{Found, Obstacle};
 use triumvir_participant::tables::Header;
+use triumvir_wire::released::Symptom;
 
 use super::{quoted, tables};
 use crate::connect::connection::{Connection, DatabaseError};
@@ -38,8 +41,12 @@ const LOCKERS: &str = "\
         and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
 
 const READ_ONLY: &str = "default_transaction_read_only is on";
-const NO_ROOM: &str =
-    "the server has as many prepared transactions as max_prepared_transactions allows";
+static NO_ROOM: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "the server has {} as max_prepared_transactions allows",
+        Symptom::NoRoom
+    )
+});
 const NO_FSYNC: &str =
     "the server runs with fsync = off, so a crash of its machine loses votes. Turn that setting on";
 
@@ -62,9 +69,7 @@ pub(super) async fn look(
             let lockers = connection.client.query_one_scalar(LOCKERS, &[]);
             let lockers: Option<String> = connection.run(lockers).await?;
             let lockers = lockers.unwrap_or_else(|| "another session".to_owned());
-            found.obstacle = Some(Obstacle::Locked(format!(
-                "the journal is locked by {lockers}"
-            )));
+            found.obstacle = Some(Obstacle::Locked(format!("{} {lockers}", Symptom::LockedBy)));
         }
         Err(error) => return Err(error),
     }
@@ -98,7 +103,10 @@ async fn facts(
             Some(row) => Some(stall(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)),
             None => None,
         };
-        let hindrances = [(facts.try_get(3)?, READ_ONLY), (facts.try_get(5)?, NO_ROOM)];
+        let hindrances = [
+            (facts.try_get(3)?, READ_ONLY),
+            (facts.try_get(5)?, NO_ROOM.as_str()),
+        ];
         let found = Found {
             place: facts.try_get(0)?,
             server: facts.try_get(1)?,
@@ -147,7 +155,7 @@ async fn header(
 fn stall(event: &str, kind: &str, blockers: &str) -> String {
     match (event, kind) {
         ("SyncRep", _) => "a write to the journal waits for the server's synchronous standby, which does not answer".to_owned(),
-        (_, "Lock") => format!("a write to the journal waits for a lock of session {blockers}"),
+        (_, "Lock") => format!("a write to the journal {} of session {blockers}", Symptom::Blocked),
         _ => format!("a write to the journal does not return: the server waits for {kind}/{event}"),
     }
 }

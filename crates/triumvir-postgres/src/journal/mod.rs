@@ -13,6 +13,7 @@ use triumvir_adapter::copies::{Found, JournalServer, Lock, PreparedWork, Signs};
 use triumvir_adapter::database::Missed;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
+use triumvir_wire::released::Symptom;
 
 use crate::connect::connection::{Connection, DatabaseError, application_name};
 use crate::connect::name_lock::{self, Facts, LOCK, NameLock};
@@ -333,7 +334,7 @@ fn as_text(missed: Missed<Problem>) -> Missed<String> {
 
 fn reason(error: DatabaseError) -> String {
     if error.is(&SqlState::LOCK_NOT_AVAILABLE) {
-        return "another session has locked the journal".to_owned();
+        return Symptom::Locked.to_string();
     }
     let (Missed::Database(why) | Missed::Problem(why)) = error.into();
     why
