@@ -29,7 +29,7 @@ pub(crate) fn add(facts: &Facts, findings: &mut Vec<Finding>) {
                 &format!(
                     "a saga of the kind {name} has waited for a worker for more than five minutes"
                 ),
-                "no worker runs, all are busy, or none has the step's code",
+                "no worker runs, all are busy, a limit holds it back, or none has the step's code",
                 &format!("start workers of the application. If they run, {list} {quoted} --unserved` shows the steps that they lack"),
             ));
         }
@@ -56,7 +56,7 @@ fn about_plans(kind: &SagaKind) -> impl Iterator<Item = Finding> {
             &format!("new sagas of the kind {name} wait, because they can get the plan of no running worker"),
             &kind.blocked,
             &format!(
-                "`triumvir saga plans --kind {quoted}` shows the plans. Let each service list all steps, also those of the others. To reorder steps, raise the version. After a rollback, or if a service is gone for good, add `--forget`"
+                "`triumvir saga plans --kind {quoted}` shows the plans. Let each service list all steps, also those of the others. If a service is gone for good, add `--forget`"
             ),
         )
     });
@@ -69,7 +69,16 @@ fn about_plans(kind: &SagaKind) -> impl Iterator<Item = Finding> {
             &format!("`triumvir saga list --kind {quoted}` names it. Send the signal again under the right name"),
         )
     });
-    blocked.into_iter().chain(unheard)
+    let unserved = (kind.unserved > 0).then(|| {
+        warning(
+            "sagas-unserved",
+            name,
+            &format!("no running worker can serve {} of the kind {name}", count(kind.unserved, "saga", "sagas")),
+            "a deploy has removed the step that is due, or has changed the plan both before and after it. Or its service is down",
+            &format!("run a worker of the release with which they began. `triumvir saga list --kind {quoted} --unserved` names them, and `triumvir saga show` says what else helps"),
+        )
+    });
+    blocked.into_iter().chain(unheard).chain(unserved)
 }
 
 /// The asker has not learnt how many sagas there are, for this reason.

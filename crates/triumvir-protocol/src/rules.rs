@@ -12,6 +12,9 @@ macro_rules! rules {
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
         pub struct Rules {
             $($(#[$doc])* #[cfg(feature = "mutants")] pub $name: bool,)*
+            /// Whether the rules from S36 on apply, which need feature level 12. This is no switch for tests.
+            #[doc(hidden)]
+            pub deploys: bool,
         }
 
         impl Rules {
@@ -352,6 +355,28 @@ rules! {
     progress_goes_back,
     /// S35: an operator may skip a step as refused that is known to have taken effect.
     effect_forgotten,
+    /// S36: any worker that has a step runs it, and the saga follows its own list.
+    any_release_serves,
+    /// S36: a saga takes another plan although its path so far is none of that plan.
+    move_any_past,
+    /// S36: a saga keeps its list beside another release, without evidence that its step does not choose.
+    keep_unproven,
+    /// S36: a saga keeps its list after a worker of another release has chosen.
+    choice_keeps_plan,
+    /// S36: a saga takes a plan in which the marker of its local step means another next step.
+    move_beside_marker,
+    /// S37: a cancel is lost if the last step succeeds, although that has a compensation.
+    last_step_beats_cancel,
+    /// S37: a cancel that comes too late still counts as accepted.
+    late_cancel_unreported,
+    /// S38: a call that may have had its effect counts as refused, and is not compensated.
+    abandoned_is_refused,
+    /// S39: a cancel that is sent again reaches the successor.
+    cancel_twice,
+    /// S40: a schedule starts a saga beside an open one, against its policy.
+    overlap_ignored,
+    /// S40: a schedule loses its pause and its policy when earlier code declares it again.
+    declaration_resets,
 }
 
 #[cfg(feature = "mutants")]

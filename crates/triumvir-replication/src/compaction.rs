@@ -2,11 +2,12 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
+use tokio::time::Instant;
 
 use crate::log_store::LogReader;
 use crate::machine::Raft;
@@ -18,15 +19,39 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const GROWTH_BYTES_MIN: usize = 16 << 20;
 /// What stays for followers that are slightly behind.
 const KEPT_BYTES: usize = 4 << 20;
+/// Entries that are not wanted cause at most one snapshot in this time.
+const UNWANTED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Takes a snapshot and purges the log whenever it has grown too much, until Raft stops.
-pub(crate) async fn run(
+/// Takes a snapshot and purges the log whenever it has grown too much, until Raft stops. It also purges all entries up to the
+/// index in the result.
+pub(crate) fn spawn(
     raft: Raft,
     log: LogReader,
     snapshot_bytes: Arc<AtomicUsize>,
+) -> Arc<AtomicU64> {
+    let unwanted = Arc::default();
+    tokio::spawn(run(raft, log, snapshot_bytes, Arc::clone(&unwanted)));
+    unwanted
+}
+
+async fn run(
+    raft: Raft,
+    log: LogReader,
+    snapshot_bytes: Arc<AtomicUsize>,
+    unwanted: Arc<AtomicU64>,
 ) -> Result<Infallible, Fatal<TypeConfig>> {
+    let (mut purged, mut next) = (0, Instant::now());
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        if let index = unwanted.load(Ordering::Relaxed)
+            && index > purged
+            && next <= Instant::now()
+        {
+            snapshot(&raft).await?;
+            purged = index.min(snapshot_index(&raft)?.unwrap_or_default());
+            raft.trigger().purge_log(purged).await?;
+            next = Instant::now() + UNWANTED_INTERVAL;
+        }
         let growth = GROWTH_BYTES_MIN.max(snapshot_bytes.load(Ordering::Relaxed) / 2);
         if log.last_outside(growth) > snapshot_index(&raft)? {
             snapshot(&raft).await?;

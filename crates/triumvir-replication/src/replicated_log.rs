@@ -2,6 +2,7 @@
 //! are in `membership`.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -58,6 +59,8 @@ pub struct ReplicatedLog {
     /// Held during a membership change.
     pub(crate) change_lock: Arc<Mutex<()>>,
     takeover: Takeover,
+    /// The entries up to this one are to leave the log.
+    unwanted: Arc<AtomicU64>,
     writer: Writer,
     old_copy: Arc<OnceLock<String>>,
     watcher: Arc<MetricsWatcher>,
@@ -126,8 +129,9 @@ impl ReplicatedLog {
                 alarm: Arc::default(),
             };
             tokio::spawn(takeover.clone().run());
-            tokio::spawn(compaction::run(raft.clone(), reader, snapshot_bytes));
+            let unwanted = compaction::spawn(raft.clone(), reader, snapshot_bytes);
             Ok(Self {
+                unwanted,
                 raft,
                 peers,
                 config,
@@ -373,6 +377,12 @@ impl ReplicatedLog {
     /// When this replica has stopped.
     pub async fn trigger_snapshot(&self) -> Result<(), Stopped> {
         self.raft.trigger().snapshot().await.map_err(stopped)
+    }
+
+    /// Replaces the applied entries up to `index` by a snapshot, within some seconds.
+    #[doc(hidden)]
+    pub fn purge_soon(&self, index: u64) {
+        self.unwanted.fetch_max(index, Ordering::Relaxed);
     }
 
     /// Uses `address` for `replica` instead of its address in the membership. The other replicas

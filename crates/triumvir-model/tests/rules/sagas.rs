@@ -23,7 +23,9 @@ macro_rules! mutants {
     };
 }
 
+mod cancels;
 mod clients;
+mod deploys;
 mod flows;
 mod model;
 mod properties;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::sagas::Applied;
 use super::{Decisions, Ended, RecordState};
 use crate::sagas::{
-    Claimant, NO_VALUE, Offer, Progress, Refusal, Release, Saga, SagaName, StepKind, Task, Then,
+    Claimant, NO_VALUE, Need, Offer, Progress, Refusal, Release, Saga, SagaName, StepKind, Then,
     released,
 };
 use crate::{AbortReason, Decision, Digest, Record, TxnId};
@@ -21,13 +21,13 @@ impl Decisions {
         offer: &Offer,
         (timeout, by): (u64, Option<Claimant>),
     ) -> Applied {
-        let (rules, now) = (self.rules, self.sagas.now);
-        let declared = self.sagas.declared().get(name.kind());
-        let declared = declared.cloned().unwrap_or_default();
+        let (rules, now) = (self.saga_rules(), self.sagas.now);
+        let (declared, kind) = (self.declared_of(name), self.sagas.kinds().get(name.kind()));
+        let trails = kind.map(|kind| kind.trails.clone()).unwrap_or_default();
         self.apply_to(name, |saga| {
             if saga.learn(rules, &declared, offer, by.is_some()) {
                 saga.settle(rules, &declared, now);
-                saga.claim(rules, txn, offer, (timeout, by), now);
+                saga.claim(rules, (&declared, &trails), txn, offer, (timeout, by), now);
             }
             Ok(())
         })
@@ -61,7 +61,7 @@ impl Decisions {
 
     pub(super) fn apply_heartbeat(&mut self, txn: TxnId, progress: Option<Progress>) -> Applied {
         let name = self.sagas.attempts().get(&txn).cloned();
-        let (rules, now) = (self.rules, self.sagas.now);
+        let (rules, now) = (self.saga_rules(), self.sagas.now);
         self.apply_to(&name.ok_or(Refusal::NotBound)?, |saga| {
             saga.beat(rules, progress, now)
         })
@@ -75,14 +75,16 @@ impl Decisions {
         txn: TxnId,
         then: Option<&Then>,
         now: u64,
-    ) -> Option<(SagaName, Task)> {
+    ) -> Option<(SagaName, Need)> {
         let name = self.sagas.attempts().get(&txn)?;
         let mut saga = self.sagas.get(name)?.clone();
         let attempt = saga.attempt.take()?;
         let end = (NO_VALUE.into(), then.unwrap_or(&attempt.then));
-        saga.finish(self.rules, Some(txn), end, now);
-        saga.settle(self.rules, self.sagas.declared_for(name.kind()), now);
-        Some((name.clone(), saga.need()??)).filter(|_| saga.path.back || saga.path.repeats == 0)
+        saga.follow(&attempt, end.1);
+        saga.finish(self.saga_rules(), Some(txn), end, now);
+        saga.settle(self.saga_rules(), self.sagas.declared_for(name.kind()), now);
+        Some((name.clone(), saga.whole_need()?))
+            .filter(|_| saga.path.back || saga.path.repeats == 0)
     }
 
     /// Why a Result record would be refused, or would make the saga stuck, with the name that is to blame. `txn` is undecided.
@@ -110,10 +112,12 @@ impl Decisions {
             Some(_) if has_parts => return Ok(()),
             Some(_) => Refusal::TransactionOver,
             None if has_parts && acts_alone => Refusal::CallWithParts,
-            None if !saga.path.back && !saga.has_room_for_result(value) => Refusal::TooLarge,
+            None if !saga.path.back && !saga.has_room_for_result(self.saga_rules(), value) => {
+                Refusal::TooLarge
+            }
             None if saga.substitute(then).is_some() => return Ok(()),
             None => {
-                saga.check_goto(self.rules, then.goto.as_ref())?;
+                saga.check_goto(self.saga_rules(), then.goto.as_ref())?;
                 return self.check_children((name, saga), then);
             }
         };
@@ -167,10 +171,14 @@ impl Decisions {
             return self.apply_release(txn, &how(Record::cut(&why).into()), None);
         }
         let is_first = attempt.is_some_and(|attempt| attempt.result.is_none());
+        let (witnessed, has_chosen) = (saga.and_then(Saga::witnessed), then.goto.is_some());
         let mut then = saga.and_then(|saga| saga.substitute(&then)).unwrap_or(then);
         if let Some(name) = self.sagas.attempts().get(&txn).cloned() {
             if is_first {
                 self.start_children(&name, txn, &mut then);
+            }
+            if let Some((step, trails)) = witnessed.zip(self.sagas.trails_mut(name.kind())) {
+                trails.note(step, has_chosen);
             }
             self.change_saga(&name, |saga| {
                 let value = if saga.path.back {
@@ -257,7 +265,7 @@ impl Decisions {
 
     /// `txn` will never commit.
     fn release_sagas(&mut self, txn: TxnId, how: &Release, mut traceback: Option<Arc<str>>) {
-        let (rules, now) = (self.rules, self.sagas.now);
+        let (rules, now) = (self.saga_rules(), self.sagas.now);
         let has_room = self.sagas.has_room_for_failures();
         self.end_signals(txn, false);
         for name in self.bound_sagas(txn) {
@@ -319,7 +327,7 @@ impl Decisions {
         if self.outside.kept.contains_key(&txn) && !self.rules.move_unconfirmed() {
             return;
         }
-        let (rules, now) = (self.rules, self.sagas.now);
+        let (rules, now) = (self.saga_rules(), self.sagas.now);
         self.end_signals(txn, true);
         for name in self.bound_sagas(txn) {
             if !self.is_bound_to_commit(&name) {
@@ -331,7 +339,11 @@ impl Decisions {
             }
             self.change_saga(&name, |saga| {
                 let worker = saga.worker().cloned();
-                match saga.attempt.take().map(|one| (one.result, one.then)) {
+                let attempt = saga
+                    .attempt
+                    .take()
+                    .inspect(|one| saga.follow(one, &one.then));
+                match attempt.map(|one| (one.result, one.then)) {
                     None => (saga.starting, saga.replaces, saga.step.due) = (None, None, now),
                     Some((Some((_, value)), then)) => {
                         saga.finish(rules, Some(txn), (value, &then), now)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Decisions;
+use super::sagas::Applied;
 use crate::TxnId;
 use crate::sagas::{Family, Refusal, Saga, SagaName, Then, released};
 
@@ -32,18 +33,20 @@ impl Decisions {
         self.sagas.fetch(name);
         let mut saga = self.sagas.get(name)?.clone();
         let (declared, was_open) = (self.sagas.declared_for(name.kind()), saga.ended.is_none());
-        saga.find_pivots(self.rules, declared);
-        saga.find_signals(self.rules, declared);
+        saga.find_pivots(self.saga_rules(), declared);
+        saga.find_signals(self.saga_rules(), declared);
         let result = change(&mut saga);
         released::reread(&mut saga, self.feature_level());
-        saga.settle(self.rules, declared, self.sagas.now);
+        saga.settle(self.saga_rules(), declared, self.sagas.now);
         released::reread(&mut saga, self.feature_level());
         let counts = was_open && !(saga.terminated && self.rules.history_lost());
         let history = counts.then(|| saga.history(name, declared)).flatten();
+        let trace = saga.trace.clone();
         self.sagas.put(name, Some(saga));
         if let Some((name, input)) = history.filter(|(name, _)| !self.sagas.knows(name)) {
             let saga = Saga {
-                seed: Saga::history_seed(self.rules),
+                seed: Saga::history_seed(self.saga_rules()),
+                trace,
                 is_history: !self.rules.history_of_history(),
                 ..self.new_saga(input, None)
             };
@@ -63,10 +66,13 @@ impl Decisions {
             answers.push((at, wish, self.sagas.get(&child).and_then(Saga::report)));
         }
         answers.first()?;
+        let rules = self.saga_rules();
         self.change_alone(name, |saga| {
             for (at, wish, report) in answers {
                 saga.family.children[at].told = wish;
-                report.into_iter().for_each(|one| saga.hear_child(at, one));
+                report
+                    .into_iter()
+                    .for_each(|one| saga.hear_child(rules, at, one));
             }
         })
     }
@@ -74,6 +80,7 @@ impl Decisions {
     fn tell_parent(&mut self, name: &SagaName) -> Option<()> {
         let child = self.sagas.get(name)?;
         let (parent, report) = (child.family.parent.as_ref()?.name.clone(), child.report()?);
+        let rules = self.saga_rules();
         self.change_saga(&parent, |parent| {
             // A name can be used again when its saga is forgotten.
             if let Some(at) = parent
@@ -82,9 +89,51 @@ impl Decisions {
                 .iter()
                 .rposition(|one| one.name == *name)
             {
-                parent.hear_child(at, report);
+                parent.hear_child(rules, at, report);
             }
         })
+    }
+
+    /// Erases the saga `name`, and those that have got their inputs from it: its children and its history.
+    pub(super) fn apply_erase(&mut self, name: SagaName) -> Applied {
+        if !self.sagas.knows(&name) {
+            return Err(Refusal::Unknown);
+        }
+        let (mut next, mut found) = (vec![name], BTreeSet::new());
+        while let Some(name) = next.pop() {
+            let Some(saga) = self
+                .sagas
+                .find(&name)
+                .filter(|_| found.insert(name.clone()))
+            else {
+                continue;
+            };
+            if saga.ended.is_none()
+                || saga.owes_successor()
+                || saga.mailbox.senders().next().is_some()
+            {
+                return Err(Refusal::StillOpen);
+            }
+            // A child's name may belong to another saga by now.
+            let is_own = |child: &SagaName| {
+                let parent = self
+                    .sagas
+                    .find(child)
+                    .and_then(|child| child.family.parent.clone());
+                parent.is_some_and(|parent| parent.name == name)
+            };
+            next.extend(
+                saga.family
+                    .children
+                    .iter()
+                    .map(|one| one.name.clone())
+                    .filter(is_own),
+            );
+            let history = saga.history(&name, self.sagas.declared_for(name.kind()));
+            next.extend(history.map(|(name, _)| name));
+        }
+        found.into_iter().for_each(|name| self.sagas.erase(name));
+        Ok(None)
     }
 
     /// Why the attempt of the saga `name` cannot start the children of `then`, with the child that is to blame.
@@ -112,7 +161,8 @@ impl Decisions {
     pub(super) fn start_children(&mut self, name: &SagaName, txn: TxnId, then: &mut Then) {
         let saga = self.sagas.get(name).filter(|_| !then.children.is_empty());
         let parent = saga.and_then(|saga| saga.as_parent(name, then.children.len()).ok());
-        let seed = saga.and_then(|saga| saga.children_seed(self.rules, name));
+        let seed = saga.and_then(|saga| saga.children_seed(self.saga_rules(), name));
+        let trace = saga.and_then(|saga| saga.trace.clone());
         let txn = Some(txn).filter(|_| !self.rules.child_before_commit());
         for (child, input) in &mut then.children {
             let saga = Saga {
@@ -121,6 +171,7 @@ impl Decisions {
                     children: Vec::new(),
                 },
                 seed,
+                trace: trace.clone(),
                 ..self.new_saga(std::mem::take(input), txn)
             };
             self.sagas.put(child, Some(saga));

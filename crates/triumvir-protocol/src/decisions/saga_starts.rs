@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Decisions;
 use super::sagas::Applied;
 use crate::sagas::{
-    Binding, CurrentStep, Refusal, Release, SCHEDULES_MAX, Saga, SagaName, Schedule, Signal,
+    Binding, CurrentStep, Overlap, Refusal, Release, SCHEDULES_MAX, Saga, SagaName, Schedule,
+    Signal,
 };
 use crate::{AbortReason, TxnId};
 
@@ -66,7 +67,7 @@ impl Decisions {
         signal: Signal,
         start: Option<Arc<str>>,
     ) -> Applied {
-        let (rules, txn) = (self.rules, signal.txn.map(|bound| bound.txn));
+        let (rules, txn) = (self.saga_rules(), signal.txn.map(|bound| bound.txn));
         if txn.is_some_and(|txn| !self.is_absent(txn)) {
             return Err(Refusal::TransactionOver);
         }
@@ -115,7 +116,7 @@ impl Decisions {
             let refusal = self
                 .sagas
                 .get(name)?
-                .check_signals_of(self.rules, txn)
+                .check_signals_of(self.saga_rules(), txn)
                 .err()?;
             Some(format!("{name}: {refusal}"))
         })?;
@@ -137,7 +138,7 @@ impl Decisions {
 
     /// The signals of `txn` never arrive. Or they arrive, if it has ended with a commit.
     pub(super) fn end_signals(&mut self, txn: TxnId, may_arrive: bool) {
-        let (rules, has_ended) = (self.rules, !self.open.contains_key(&txn));
+        let (rules, has_ended) = (self.saga_rules(), !self.open.contains_key(&txn));
         for name in self
             .sagas
             .signalled()
@@ -161,15 +162,28 @@ impl Decisions {
         let all = self.sagas.schedules();
         match (all.get(&name), &mut new) {
             (None, Some(_)) if all.len() >= SCHEDULES_MAX => return Err(Refusal::TooManySchedules),
-            (Some(old), Some(new))
-                if (&old.cron, &old.zone) == (&new.cron, &new.zone)
-                    && !self.rules.schedule_begins_anew() =>
-            {
-                new.next = old.next.or(new.next);
-            }
+            (Some(old), Some(new)) => new.succeed(self.rules, old),
             _ => {}
         }
         self.sagas.schedule(name, new);
+        Ok(None)
+    }
+
+    pub(super) fn apply_pause(&mut self, name: SagaName, paused: bool) -> Applied {
+        let old = self
+            .sagas
+            .schedules()
+            .get(&name)
+            .ok_or(Refusal::UnknownSchedule)?;
+        let next = old.next.filter(|_| !paused);
+        self.sagas.schedule(
+            name,
+            Some(Schedule {
+                paused,
+                next,
+                ..old.clone()
+            }),
+        );
         Ok(None)
     }
 
@@ -183,14 +197,27 @@ impl Decisions {
         if self.sagas.schedules().get(&name) != Some(seen) && !self.rules.fire_unchecked() {
             return Ok(None);
         }
-        if let Some(saga) = saga.filter(|saga| !self.sagas.knows(saga)) {
-            let new = self.new_saga(seen.input.clone(), None);
-            self.sagas.put(&saga, Some(new));
+        let is_occupied = saga.is_some() && seen.is_occupied(self.rules, &name, &self.sagas);
+        if seen.paused || is_occupied && seen.overlap == Some(Overlap::Wait) {
+            return Ok(None);
         }
-        let moved = Schedule {
+        let mut moved = Schedule {
             next: Some(next),
             ..seen.clone()
         };
+        match saga.filter(|_| !is_occupied) {
+            Some(saga) => {
+                if !self.sagas.knows(&saga) {
+                    let new = self.new_saga(seen.input.clone(), None);
+                    self.sagas.put(&saga, Some(new));
+                }
+                moved.last = seen.is_exclusive().then_some(saga);
+            }
+            None if seen.next.is_some() && self.saga_rules().deploys => {
+                moved.left_out = Some(self.sagas.now)
+            }
+            None => {}
+        }
         self.sagas.schedule(name, Some(moved));
         Ok(None)
     }

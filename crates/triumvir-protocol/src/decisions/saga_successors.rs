@@ -42,8 +42,8 @@ impl Decisions {
             return Err(Refusal::Undecided);
         }
         let mut saga = self.successor(old, input, signal.txn.map(|bound| bound.txn));
-        saga.receive(self.rules, signal)?;
-        self.sagas.succeed(self.rules, name, saga);
+        saga.receive(self.saga_rules(), signal)?;
+        self.sagas.succeed(self.saga_rules(), name, saga);
         Ok(None)
     }
 
@@ -57,7 +57,7 @@ impl Decisions {
             saga.mailbox.remember_signal(signal.id);
             saga.mailbox.inbox.push(signal);
         }
-        self.sagas.succeed(self.rules, name, saga);
+        self.sagas.succeed(self.saga_rules(), name, saga);
         Some(())
     }
 

@@ -1,9 +1,11 @@
 //! Applies the records about sagas. docs/internals/sagas.md has the rules.
 
+use std::sync::Arc;
+
 use super::{Decisions, Effect, RecordState};
 use crate::coordinator::record_decides;
-use crate::sagas::{Refusal, Saga, SagaName, SagaRecord, Sagas};
-use crate::{AuditEntry, Decision, Horizon, TxnId};
+use crate::sagas::{DEPLOY_LEVEL, Declared, Refusal, Saga, SagaName, SagaRecord, Sagas, Tags};
+use crate::{AuditEntry, Decision, Horizon, Rules, TxnId};
 
 /// How many sagas one Tick record moves, and how many it forgets.
 const TICK_MAX: usize = 256;
@@ -29,13 +31,30 @@ impl Decisions {
         &mut self.sagas
     }
 
+    /// The rules at the cluster's feature level.
+    #[doc(hidden)]
+    pub fn saga_rules(&self) -> Rules {
+        let mut rules = self.rules;
+        rules.deploys = self.feature_level() >= DEPLOY_LEVEL;
+        rules
+    }
+
+    pub(super) fn declared_of(&self, name: &SagaName) -> Arc<Declared> {
+        self.sagas
+            .declared()
+            .get(name.kind())
+            .cloned()
+            .unwrap_or_default()
+    }
+
     pub(super) fn apply_saga(&mut self, now: u64, record: SagaRecord) -> Effect {
         self.sagas.now = now;
         Effect::Saga(self.apply_about_saga(now, record))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of record")]
     fn apply_about_saga(&mut self, now: u64, record: SagaRecord) -> Applied {
-        let rules = self.rules;
+        let rules = self.saga_rules();
         match record {
             SagaRecord::Start { name, input, txn } => self.apply_start(&name, input, txn),
             SagaRecord::Claim { txn, .. } if !self.is_absent(txn) || self.sagas.is_bound(txn) => {
@@ -75,7 +94,17 @@ impl Decisions {
                 saga,
                 next,
             } => self.apply_fire(name, &seen, saga, next),
-            SagaRecord::Cancel(name) => self.apply_to(&name, |saga| saga.cancel(rules)),
+            SagaRecord::Cancel(name) => {
+                let declared = self.declared_of(&name);
+                self.apply_to(&name, |saga| saga.cancel(rules, &declared))
+            }
+            SagaRecord::Move(name) => {
+                let declared = self.declared_of(&name);
+                self.apply_to(&name, |saga| saga.move_on(rules, &declared))
+            }
+            SagaRecord::Erase(name) => self.apply_erase(name),
+            SagaRecord::Pause(name, paused) => self.apply_pause(name, paused),
+            SagaRecord::Tagged(tags, record) => self.apply_tagged(now, tags, *record),
             SagaRecord::Retry(name) | SagaRecord::Skip(name, _) if self.waits_for_close(&name) => {
                 Err(Refusal::RestoreOpen)
             }
@@ -102,6 +131,44 @@ impl Decisions {
                 Ok(ended)
             }
         }
+    }
+
+    fn apply_tagged(
+        &mut self,
+        now: u64,
+        Tags { once, trace }: Tags,
+        record: SagaRecord,
+    ) -> Applied {
+        let (SagaRecord::Start { name, .. }
+        | SagaRecord::Send { name, .. }
+        | SagaRecord::Cancel(name)
+        | SagaRecord::Terminate(name, _)) = &record
+        else {
+            return self.apply_about_saga(now, record);
+        };
+        let name = name.clone();
+        self.sagas.fetch(&name);
+        // The id goes to successors like that of a signal. Its complement stands for a request that came too late.
+        match once.filter(|_| !self.rules.cancel_twice()) {
+            Some(id) if self.is_repeat(&name, id) => return Ok(None),
+            Some(id) if self.is_repeat(&name, !id) => return Err(Refusal::NoWayBack),
+            _ => {}
+        }
+        let applied = self.apply_about_saga(now, record);
+        let id = match applied {
+            Ok(_) => once,
+            Err(Refusal::Unknown | Refusal::Undecided) => None,
+            Err(_) => once.map(|id| !id),
+        };
+        if let Some(mut saga) = self.sagas.get(&name).cloned() {
+            id.into_iter()
+                .for_each(|id| saga.mailbox.remember_signal(id));
+            if applied.is_ok() && saga.plan.is_none() && saga.trace.is_none() {
+                saga.trace = trace;
+            }
+            self.sagas.put(&name, Some(saga));
+        }
+        applied
     }
 
     fn apply_terminate(&mut self, name: &SagaName, because: &str) -> Applied {
@@ -172,10 +239,13 @@ impl Decisions {
             }
         }
         for _ in 0..TICK_MAX {
-            if !self.sagas.has_expired(now) {
+            if self.sagas.has_expired(now) {
+                self.sagas.forget_oldest();
+            } else if self.saga_rules().deploys && self.sagas.has_expired_whole(now) {
+                self.sagas.bury_oldest();
+            } else {
                 break;
             }
-            self.sagas.forget_oldest();
         }
     }
 }

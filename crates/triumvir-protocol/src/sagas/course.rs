@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::family::Waited;
 use super::{
-    Attempt, Binding, Claimant, CurrentStep, Declared, Move, MoveKind, NO_VALUE, Offer, Refusal,
-    Saga, Skip, Step, StepKind, Stuck, Then,
+    Attempt, Binding, Cancel, Claimant, CurrentStep, Declared, Move, MoveKind, NO_VALUE, Offer,
+    Refusal, Saga, Skip, Step, StepKind, Stuck, Then, Trails,
 };
 use crate::{Rules, TxnId};
 
@@ -70,14 +70,19 @@ impl Saga {
 
     /// Turns back if there is a cause, and the current step allows it. Returns whether the saga has moved.
     fn turn(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
-        if self.is_past_pivot() && !rules.undo_after_pivot() {
+        if self.is_past_pivot() && !rules.undo_after_pivot() && !self.undoes_last(rules, declared) {
             self.cause = None;
+            if !rules.late_cancel_unreported() {
+                self.cancel = self.cancel.map(|_| Cancel::TooLate);
+            }
         } else if self.time_limit().is_some_and(|limit| limit <= now) {
             self.cause = Some(Self::TOO_LATE.into());
         }
         let turns = self.cause.is_some() && !self.path.back;
         let needs_no_answer = || {
-            self.is_at(StepKind::Local) || self.step.postponed && self.may_give_up(rules, declared)
+            self.is_at(StepKind::Local)
+                || (self.step.postponed || self.only_stops(rules, declared))
+                    && self.may_give_up(rules, declared)
         };
         if turns && self.step.called.is_some() && self.step.given_up.is_none() && needs_no_answer()
         {
@@ -271,7 +276,7 @@ impl Saga {
                         .signals
                         .retain(|(wait, _)| plan.wait(wait).is_some());
                 }
-                self.plan = Some(declared.complete(rules, plan));
+                (self.plan, self.pinned) = (Some(declared.complete(rules, plan)), rules.deploys);
                 self.find_signals(rules, declared);
                 self.sort_signals();
             }
@@ -290,6 +295,7 @@ impl Saga {
     pub(crate) fn claim(
         &mut self,
         rules: Rules,
+        kind: (&Declared, &Trails),
         txn: TxnId,
         offer: &Offer,
         (timeout, mut by): (u64, Option<Claimant>),
@@ -304,6 +310,9 @@ impl Saga {
             Offer::Step(step) => step.task(false) == task,
         };
         if (!has_code || task.kind == StepKind::Elsewhere) && !rules.claim_any_step() {
+            return;
+        }
+        if by.as_mut().is_some_and(|by| !self.admit(rules, kind, by)) {
             return;
         }
         if task.kind.acts_alone() {
@@ -339,17 +348,6 @@ impl Saga {
             began: by.as_ref().map_or(0, |_| now),
             by,
         }));
-    }
-
-    pub(crate) fn cancel(&mut self, rules: Rules) -> Result<(), Refusal> {
-        if self.ended.is_some() && !self.path.back {
-            return Err(Refusal::Ended);
-        }
-        if self.is_past_pivot() && !rules.undo_after_pivot() {
-            return Err(Refusal::NoWayBack);
-        }
-        self.cause.get_or_insert_with(|| "cancelled".into());
-        Ok(())
     }
 
     pub(crate) fn retry(&mut self, rules: Rules, now: u64) {
@@ -408,11 +406,17 @@ impl Saga {
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
             _ if is_checked && self.has_stray_attempt(now) => return Err(Refusal::StrayAttempt),
-            Some(result) if !self.has_room_for_result(&result) => return Err(Refusal::TooLarge),
+            Some(result) if !self.has_room_for_result(rules, &result) => {
+                return Err(Refusal::TooLarge);
+            }
             Some(result) => self.finish(rules, None, (result, &then), now),
             None if self.path.back || self.is_past_pivot() => return Err(Refusal::NoWayBack),
             None if self.step.took_effect && !rules.effect_forgotten() => {
                 return Err(Refusal::TookEffect);
+            }
+            // After a restore, the operator repeats what the lost cluster has done.
+            None if self.may_have_called(rules) && !self.restored => {
+                self.abandon(rules, None, skip.because, now)
             }
             None => self.refuse(rules, None, &skip.because, now),
         }
@@ -426,16 +430,15 @@ impl Saga {
     }
 
     fn has_skipped(&self, skip: &Skip) -> bool {
-        let kind = match (&skip.result, skip.undo) {
-            (None, _) => MoveKind::Refused,
-            (Some(_), true) => MoveKind::Undone,
-            (Some(_), false) => MoveKind::Done,
+        let kinds: &[_] = match (&skip.result, skip.undo) {
+            (None, _) => &[MoveKind::Refused, MoveKind::GivenUp],
+            (Some(_), true) => &[MoveKind::Undone],
+            (Some(_), false) => &[MoveKind::Done],
         };
-        let skipped = self
-            .path
-            .moves
-            .iter()
-            .filter(|one| one.skipped && one.kind == kind && one.repeats == skip.repeats);
+        let skipped =
+            self.path.moves.iter().filter(|one| {
+                one.skipped && kinds.contains(&one.kind) && one.repeats == skip.repeats
+            });
         skipped
             .filter_map(|one| self.steps().get(one.step))
             .any(|step| step.name == skip.step)

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Plan, Step, StepKind};
+use super::{Plan, Step, StepKind, list_of};
 use crate::Rules;
 
 /// Each plan, and whether it is kept although it has no version. The leader withdraws those that no longer count.
@@ -23,12 +23,63 @@ impl Declared {
             let step = match other.version.cmp(&plan.version) {
                 Ordering::Greater => return (!rules.lower_version_wins()).then_some((other, None)),
                 Ordering::Equal if rules.shorter_plan_wins() => None,
+                Ordering::Equal if rules.deploys && self.are_rivals(plan, other) => None,
                 Ordering::Equal => self.skipped(plan, other),
                 Ordering::Less if rules.other_service_ignored() => None,
                 Ordering::Less => self.taken_from(other, plan),
             };
             Some((other, Some(step?)))
         })
+    }
+
+    /// Whether two plans are releases of one program, of which neither has all steps of the other. Both get new sagas.
+    fn are_rivals(&self, plan: &Plan, other: &Plan) -> bool {
+        !plan.is_shared()
+            && !other.is_shared()
+            && plan
+                .steps
+                .iter()
+                .any(|step| other.step(&step.name).is_some())
+            && self.skipped(other, plan).is_some()
+    }
+
+    /// What new sagas get, if that is one list of steps.
+    pub(super) fn winner(&self, rules: Rules) -> Option<Arc<Plan>> {
+        let wins = |plan: &&Plan| !plan.steps.is_empty() && self.objection(rules, plan).is_none();
+        let mut all = self
+            .plans()
+            .filter(wins)
+            .map(|plan| self.complete(rules, plan));
+        let first = all.next()?;
+        all.all(|other| list_of(&other.steps) == list_of(&first.steps))
+            .then_some(first)
+    }
+
+    /// The steps of `plan` that a saga gets: not those that another service has retired.
+    #[doc(hidden)]
+    pub fn listed<'a>(&'a self, rules: Rules, plan: &'a Plan) -> impl Iterator<Item = &'a Step> {
+        let returns = rules.retired_step_returns();
+        plan.steps.iter().filter(move |step| {
+            step.kind != StepKind::Elsewhere || !self.is_retired(&step.name) || returns
+        })
+    }
+
+    /// Whether another service decides about the step `name`, and `plan` has not learnt that it was added or retired.
+    pub(super) fn is_beyond(&self, plan: &Plan, name: &str) -> bool {
+        let runs = |plan: &Plan| {
+            plan.step(name)
+                .is_some_and(|step| step.kind != StepKind::Elsewhere)
+        };
+        (plan.step(name).is_none() || !runs(plan) && self.is_retired(name))
+            && self
+                .plans()
+                .any(|other| runs(other) && other.is_of_other_service(plan))
+    }
+
+    /// Whether `step` has a compensation, in its saga's plan or in a later one.
+    #[doc(hidden)]
+    pub fn has_undo(&self, rules: Rules, step: &Step) -> bool {
+        step.undo || self.compensated(rules, step).is_some()
     }
 
     /// The first step of `other` that is not retired, and that `plan` does not have in the same order.
@@ -82,11 +133,6 @@ impl Declared {
                 .within
                 .filter(|_| counts && self.speaks_beside(other, plan))
         });
-        let stays = |step: &&Step| {
-            step.kind != StepKind::Elsewhere
-                || !self.is_retired(&step.name)
-                || rules.retired_step_returns()
-        };
         // Signals can come long before another service says what its wait is.
         let with_signals = |step: &Step| {
             let current = self.plans().filter(|other| !self.is_outdated(other));
@@ -99,7 +145,7 @@ impl Declared {
             }
         };
         Arc::new(Plan {
-            steps: plan.steps.iter().filter(stays).map(with_signals).collect(),
+            steps: self.listed(rules, plan).map(with_signals).collect(),
             history: plan.history.clone(),
             within: limits.chain(plan.within).min(),
             version: plan.version,

@@ -121,6 +121,13 @@ impl Saga {
         let policy = by.map(|by| by.policy).unwrap_or_default();
         self.step.took_effect |= released::means_took_effect(how);
         match how {
+            Release::Refused(_)
+                if self.step.took_effect
+                    && self.may_have_called(rules)
+                    && self.current().is_some_and(|step| !step.pivot) =>
+            {
+                return self.abandon(rules, Some(txn), why.clone(), now);
+            }
             Release::Refused(_) => return self.refuse(rules, Some(txn), why, now),
             Release::Later(after, progress) => {
                 return self.postpone(rules, policy, progress.clone(), now.saturating_add(*after));
@@ -192,7 +199,7 @@ impl Saga {
             .position()
             .is_some_and(|at| at + 1 == self.steps().len());
         let may_be_final = self.current().is_some_and(|step| {
-            let has_undo = step.undo || declared.compensated(rules, step).is_some();
+            let has_undo = declared.has_undo(rules, step);
             step.kind == StepKind::Call && (step.pivot || is_last && !has_undo)
         });
         !self.path.back && !self.is_past_pivot() && (!may_be_final || rules.pivot_given_up())
@@ -216,6 +223,22 @@ impl Saga {
             self.refuse(rules, txn, &why, now);
             return true;
         }
+        self.abandon(rules, txn, why, now);
+        true
+    }
+
+    /// Whether it is at a call that must be compensated if the saga turns back without its answer.
+    pub(super) fn may_have_called(&self, rules: Rules) -> bool {
+        let is_out = self.is_at(StepKind::Call) && self.step.called.is_some();
+        is_out
+            && !self.path.back
+            && !self.is_past_pivot()
+            && rules.deploys
+            && !rules.abandoned_is_refused()
+    }
+
+    /// Turns back, beginning with the compensation of the current call.
+    pub(super) fn abandon(&mut self, rules: Rules, txn: Option<TxnId>, why: Arc<str>, now: u64) {
         // A worker that has lost its lease may only be paused, and still make the call.
         let quiet = self
             .step
@@ -232,6 +255,5 @@ impl Saga {
         self.step.progress = progress;
         (self.path.at, self.path.back, self.step.retry_at) = (self.path.at + 1, true, quiet);
         self.step.quiet = quiet;
-        true
     }
 }

@@ -11,6 +11,11 @@ pub const CHILDREN_MAX: usize = 1000;
 /// How many ancestors a saga may have.
 const DEPTH_MAX: u32 = 8;
 
+/// How many bytes the results of the children of one join may have.
+fn joined_max(rules: Rules) -> usize {
+    if rules.deploys { 256 << 10 } else { DATA_MAX }
+}
+
 /// What a child knows of its parent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Parent {
@@ -159,7 +164,11 @@ impl Family {
             )),
             (None, Some(results)) => Waited::Result(format!("[{}]", results.join(",")).into()),
             (None, None) => Waited::Stuck(Stuck::GivenUp(
-                "the results of its children have more than 16 KiB".into(),
+                format!(
+                    "the results of its children have more than {} KiB",
+                    joined_max(rules) >> 10
+                )
+                .into(),
             )),
         }
     }
@@ -212,7 +221,7 @@ impl Saga {
     }
 
     /// The child at this place in `children` reports.
-    pub(crate) fn hear_child(&mut self, at: usize, (state, value): Report) {
+    pub(crate) fn hear_child(&mut self, rules: Rules, at: usize, (state, value): Report) {
         self.family.children[at].value = None;
         if matches!(self.stuck, Some(Stuck::LateChild(_))) {
             (self.stuck, self.step.given_up) = (None, None);
@@ -225,7 +234,7 @@ impl Saga {
                 .iter()
                 .filter(|one| one.state != ChildState::Undone);
             let bytes = results.filter_map(|one| one.value.as_deref()).map(str::len);
-            state == ChildState::Undone || bytes.sum::<usize>() + value.len() <= DATA_MAX
+            state == ChildState::Undone || bytes.sum::<usize>() + value.len() <= joined_max(rules)
         };
         let value = value.filter(|value| is_wanted && fits(value));
         (

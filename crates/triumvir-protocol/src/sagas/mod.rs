@@ -6,9 +6,11 @@
 //! All times are milliseconds since the Unix epoch, and all durations are milliseconds. Inputs, results and signals are
 //! JSON texts that the core does not read.
 
+mod cancel;
 mod course;
 mod current;
 mod declared;
+mod deploys;
 mod failure;
 mod family;
 mod history;
@@ -24,6 +26,7 @@ mod schedule;
 mod signals;
 mod stuck;
 mod table;
+mod trails;
 
 pub use declared::Declared;
 pub use failure::{FailedAttempt, Policy};
@@ -34,15 +37,19 @@ pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
 pub use table::{Counts, Kind, Sagas, Tombstone};
 #[doc(hidden)]
 pub use {
+    cancel::Cancel,
     current::CurrentStep,
+    deploys::{DEPLOY_LEVEL, Deployed, Fit, Place},
     family::{CHILDREN_MAX, Child, ChildState, Family, Parent, Wish},
     keys::Heard,
     path::{Goto, PATH_MAX, Path, RUN_MAX, Then, Wake},
-    record::Progress,
-    schedule::{SCHEDULES_MAX, Schedule},
+    record::{Progress, Tags},
+    saga::Need,
+    schedule::{Overlap, SCHEDULES_MAX, Schedule},
     signals::{Mailbox, QUEUED_MAX, Signal},
     stuck::Stuck,
     table::{Parking, Shelf},
+    trails::{Trail, Trails, list_of},
 };
 
 /// The most bytes that a saga's input, results and signals have together.

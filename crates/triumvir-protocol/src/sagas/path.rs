@@ -141,7 +141,7 @@ impl Saga {
     }
 
     /// Whether the current step can have this result, in place of its earlier one.
-    pub(crate) fn has_room_for_result(&self, value: &str) -> bool {
+    pub(crate) fn has_room_for_result(&self, rules: Rules, value: &str) -> bool {
         let is_own =
             |(name, _): &(&str, &str)| self.current().is_some_and(|step| *step.name == **name);
         let earlier = self
@@ -149,7 +149,27 @@ impl Saga {
             .find(is_own)
             .filter(|(_, value)| *value != NO_VALUE);
         let freed = earlier.map_or(0, |(_, value)| value.len());
-        value == NO_VALUE || self.data_bytes() + value.len() <= DATA_MAX + freed
+        let used = if rules.deploys {
+            self.own_bytes()
+        } else {
+            self.data_bytes()
+        };
+        // The result in a marker must not stop a cancel.
+        value == NO_VALUE
+            || used + value.len() <= DATA_MAX + freed
+            || rules.deploys && self.is_closing()
+    }
+
+    /// The bytes of its input and of what its code has returned. What others send must not take the room of a result.
+    pub(super) fn own_bytes(&self) -> usize {
+        let is_wait = |name| {
+            self.steps()
+                .iter()
+                .any(|step| step.kind == StepKind::Wait && &*step.name == name)
+        };
+        let results = self.results().filter(|(name, _)| !is_wait(*name));
+        let all = results.map(|(_, value)| value).chain([&*self.input]);
+        all.filter(|value| *value != NO_VALUE).map(str::len).sum()
     }
 
     fn target(&self, goto: &Goto) -> Option<usize> {
@@ -166,7 +186,14 @@ impl Saga {
         goto: Option<&'a Goto>,
     ) -> Result<(), (Refusal, &'a str)> {
         match goto.filter(|goto| self.target(goto).is_none() && !rules.unknown_step_ignored()) {
-            Some(Goto::Step(name)) => Err((Refusal::NoSuchStep, name)),
+            Some(Goto::Step(name))
+                if self
+                    .attempt
+                    .as_ref()
+                    .is_none_or(|one| one.plan_with(name).is_none()) =>
+            {
+                Err((Refusal::NoSuchStep, name))
+            }
             _ => Ok(()),
         }
     }
@@ -174,8 +201,7 @@ impl Saga {
     /// What counts in place of the `then` of the attempt that is out. A compensation chooses nothing. A local step that is
     /// closed for a cancel reports what its marker holds, and a wrong choice there must not stop the cancel.
     pub(crate) fn substitute(&self, then: &Then) -> Option<Then> {
-        let closes =
-            self.step.given_up.is_some() && self.cause.is_some() && *then != Then::default();
+        let closes = self.is_closing() && *then != Then::default();
         match self.current()? {
             _ if self.path.back => Some(Then::default()),
             step if closes && !step.pivot => Some(Then {

@@ -137,6 +137,12 @@ impl Plan {
             .map(|step| &step.name)
     }
 
+    /// Whether it leaves steps to another service.
+    #[doc(hidden)]
+    pub fn is_shared(&self) -> bool {
+        self.elsewhere().next().is_some()
+    }
+
     /// Whether two services share a saga with these plans. If not, one plan is a change of the other.
     pub fn is_of_other_service(&self, other: &Self) -> bool {
         let runs = |plan: &Self, name: &Arc<str>| plan.coded().any(|own| own == name);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Goto, Plan, Policy, SagaName, Schedule, Signal, Step, Task, Then};
+use super::{Deployed, Goto, Plan, Policy, SagaName, Schedule, Signal, Step, Task, Then};
 use crate::{Digest, TxnId};
 
 /// One change of the sagas.
@@ -106,6 +106,38 @@ pub enum SagaRecord {
         /// The time after it.
         next: u64,
     },
+    /// An operator lets the saga go on in the plan that new sagas get. Since feature level 12, as all that follow.
+    #[doc(hidden)]
+    Move(SagaName),
+    /// An operator leaves only the tombstones of an ended saga, its children and their histories.
+    #[doc(hidden)]
+    Erase(SagaName),
+    /// Pauses or resumes a schedule.
+    #[doc(hidden)]
+    Pause(SagaName, bool),
+    /// A Start, Send, Cancel or Terminate, with more about its request.
+    #[doc(hidden)]
+    Tagged(Tags, Box<SagaRecord>),
+}
+
+impl SagaRecord {
+    /// Whether the entries before it should leave the log soon.
+    #[doc(hidden)]
+    pub fn erases(&self) -> bool {
+        match self {
+            Self::Audited { record, .. } => record.erases(),
+            other => matches!(other, Self::Erase(_)),
+        }
+    }
+}
+
+/// What a request says beside its record.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Tags {
+    /// The same if the request is sent again. It then has no effect, not even on a successor.
+    pub once: Option<u64>,
+    /// The trace context of a saga that it starts.
+    pub trace: Option<Arc<str>>,
 }
 
 /// What a heartbeat leaves for the next attempt.
@@ -126,6 +158,9 @@ pub struct Claimant {
     pub lease: Option<u64>,
     /// What follows if the attempt fails.
     pub policy: Policy,
+    /// Its plan. Since feature level 12.
+    #[doc(hidden)]
+    pub deployed: Option<Deployed>,
 }
 
 /// What a worker has for a saga.
@@ -246,7 +281,9 @@ pub enum Refusal {
     #[error("the saga's plan has no step with the name that was chosen")]
     NoSuchStep,
     /// A skip as refused would leave the step without its compensation.
-    #[error("the step has taken effect: cancel the saga, which also compensates this step")]
+    #[error(
+        "the step has taken effect: cancel the saga, which also compensates this step. If it is too late for that, skip the step as done"
+    )]
     TookEffect,
     /// A child must be a new saga.
     #[error("a saga with the name of a child exists already")]
@@ -266,4 +303,24 @@ pub enum Refusal {
     /// See [`SCHEDULES_MAX`](super::SCHEDULES_MAX).
     #[error("a cluster has 1,000 schedules at most")]
     TooManySchedules,
+    /// The answer of a call decides how the saga ends.
+    #[doc(hidden)]
+    #[error(
+        "the cancel comes too late: a call has begun that is the pivot, or is the last and has no compensation. If it keeps failing, an operator can skip it, or terminate the saga"
+    )]
+    CancelTooLate,
+    /// The saga cannot be moved.
+    #[doc(hidden)]
+    #[error(
+        "a saga can be moved only on its way forward, while new sagas get one plan, and if that has its current step and has put no step on the other side of it"
+    )]
+    NoPlace,
+    /// An open saga needs its data.
+    #[doc(hidden)]
+    #[error("the saga, one of its children or its history has not ended")]
+    StillOpen,
+    /// No schedule has this name.
+    #[doc(hidden)]
+    #[error("no schedule has this name")]
+    UnknownSchedule,
 }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{
-    CALL_RETRIED_FOR, Claimant, CurrentStep, DATA_MAX, FailedAttempt, Family, Heard, Mailbox,
-    NO_VALUE, Path, Plan, Step, StepKind, Stuck, Task, Then, Tombstone,
+    CALL_RETRIED_FOR, Cancel, Claimant, CurrentStep, DATA_MAX, FailedAttempt, Family, Heard,
+    Mailbox, NO_VALUE, Path, Place, Plan, Step, StepKind, Stuck, Task, Then, Tombstone,
 };
 use crate::{Digest, TxnId};
 
@@ -69,6 +69,26 @@ pub struct Saga {
     pub replaces: Option<Tombstone>,
     /// If another saga has started it: what stands for `started` in its idempotency keys.
     pub seed: Option<u64>,
+    /// It has got its plan under rule S36.
+    #[doc(hidden)]
+    pub pinned: bool,
+    /// What has become of its last cancel.
+    #[doc(hidden)]
+    pub cancel: Option<Cancel>,
+    /// The trace context of its attempts.
+    #[doc(hidden)]
+    pub trace: Option<Arc<str>>,
+}
+
+/// What the sagas in one queue for workers have in common. The default is that of a new saga.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Need {
+    /// The code, or with `None` a plan.
+    pub task: Option<Task>,
+    /// How many attempts at the step were lost with their workers, two at most.
+    pub lapses: u32,
+    /// What the worker's plan must fit.
+    pub place: Option<Place>,
 }
 
 /// A transaction on which a saga depends.
@@ -250,6 +270,16 @@ impl Saga {
             }
             _ => None,
         }
+    }
+
+    /// Its [need](Saga::need), with all else that the leader must know to choose a worker.
+    #[doc(hidden)]
+    pub fn whole_need(&self) -> Option<Need> {
+        Some(Need {
+            task: self.need()?,
+            lapses: self.step.lapses.min(2),
+            place: self.place(),
+        })
     }
 
     /// When it changes by itself next, unless an attempt is out.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Binding, Declared, Refusal, STEPS_MAX, Saga, Step, StepKind};
+use super::{Binding, DATA_MAX, Declared, Refusal, STEPS_MAX, Saga, Step, StepKind};
 use crate::{Rules, TxnId};
 
 /// How many signals a saga holds in its queue, and how many ids it remembers.
@@ -128,7 +128,10 @@ impl Saga {
         if self.plan.is_none() && self.mailbox.signals.len() >= STEPS_MAX {
             return Err(Refusal::NoSuchWait);
         }
-        if !self.has_room_for(&value) {
+        let signals = self.mailbox.signals.iter().map(|(_, value)| value.len());
+        let fits =
+            rules.deploys && self.own_bytes() + signals.sum::<usize>() + value.len() <= DATA_MAX;
+        if !fits && !self.has_room_for(&value) {
             return Err(Refusal::TooLarge);
         }
         if is_current || !rules.early_signal_lost() {

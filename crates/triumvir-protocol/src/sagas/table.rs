@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub use self::ended::Tombstone;
 use self::parking::Parked;
 pub use self::parking::{Parking, Shelf};
-use super::{Declared, Plan, Saga, SagaName, SagaState, Schedule, Task};
+use super::{Declared, Need, Plan, Saga, SagaName, SagaState, Schedule, Trails};
 use crate::TxnId;
 
 /// How many ended sagas stay whole.
@@ -58,7 +58,7 @@ pub struct Kind {
     /// How many of them have failed [`Kind::FAILING`] times in a row, and are still retried.
     pub failing: usize,
     /// The sagas that wait for a worker, by their [need](Saga::need), oldest first. No entry is empty.
-    pub queues: BTreeMap<Option<Task>, BTreeSet<(u64, SagaName)>>,
+    pub queues: BTreeMap<Need, BTreeSet<(u64, SagaName)>>,
     /// How many open ones have [unheard](Saga::unheard) signals.
     pub unheard: usize,
     /// Those that need the markers of local steps, and since when.
@@ -69,6 +69,12 @@ pub struct Kind {
     pub parked: usize,
     /// How many attempts are out for each step. No entry is zero.
     pub busy: BTreeMap<Arc<str>, usize>,
+    /// The bytes of the data of the open ones that are in memory.
+    #[doc(hidden)]
+    pub bytes: usize,
+    /// What their steps have done.
+    #[doc(hidden)]
+    pub trails: Arc<Trails>,
 }
 
 /// Events, for metrics.
@@ -141,6 +147,19 @@ impl Sagas {
     pub fn declared_for(&self, kind: &str) -> &Declared {
         static NONE: Declared = Declared(BTreeMap::new());
         self.declared.get(kind).map_or(&NONE, Arc::as_ref)
+    }
+
+    /// The trails of one kind.
+    #[doc(hidden)]
+    pub fn trails_for(&self, kind: &str) -> &Trails {
+        static NONE: Trails = Trails(Vec::new());
+        self.kinds.get(kind).map_or(&NONE, |kind| &kind.trails)
+    }
+
+    /// The same, if the kind has sagas.
+    #[doc(hidden)]
+    pub fn trails_mut(&mut self, kind: &str) -> Option<&mut Trails> {
+        Some(Arc::make_mut(&mut self.kinds.get_mut(kind)?.trails))
     }
 
     /// Adds a plan, or with `None` removes it. `keep` is never taken back.
@@ -302,13 +321,15 @@ impl Sagas {
             let is_failing = saga.step.failures >= Kind::FAILING && saga.stuck.is_none();
             change(&mut kind.failing, is_failing.into());
             change(&mut kind.unheard, saga.unheard().next().is_some().into());
-            change(&mut self.open_bytes, saga.held_bytes());
+            let bytes = saga.held_bytes();
+            change(&mut self.open_bytes, bytes);
+            change(&mut kind.bytes, bytes);
             change(&mut self.failed_bytes, saga.failed_bytes());
         }
         if let Some(since) = saga.needs_markers_since() {
             toggle(&mut kind.marked, (since, name.clone()), add);
         }
-        if let Some(need) = saga.need() {
+        if let Some(need) = saga.whole_need() {
             // A retry queues behind what has waited meanwhile, so that failing sagas cannot keep all workers busy.
             // The same holds for a loop.
             let since = if saga.step.failures > 0 || saga.path.repeats > 0 || saga.step.postponed {

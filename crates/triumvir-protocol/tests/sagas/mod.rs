@@ -27,7 +27,10 @@ fn rebuilt(table: &Sagas) -> Sagas {
     let (kinds, (shadowed, failed_bytes)) = (table.kinds().iter(), table.shadows());
     let parked = kinds.clone().map(|(name, kind)| (&**name, kind.parked));
     rebuilt.restore_parked(parked, (shadowed.clone(), failed_bytes));
-    kinds.for_each(|(name, kind)| rebuilt.count(name, |counts| *counts = kind.counts));
+    for (name, kind) in kinds {
+        rebuilt.count(name, |counts| *counts = kind.counts);
+        rebuilt.trails_mut(name).unwrap().clone_from(&kind.trails);
+    }
     for (kind, declared) in table.declared() {
         for (plan, keep) in &declared.0 {
             rebuilt.declare(kind.clone(), plan.clone(), Some(*keep));

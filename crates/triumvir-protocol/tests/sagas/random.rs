@@ -112,8 +112,13 @@ impl Dice {
         }
     }
 
+    fn deploys(&self) -> bool {
+        self.state.saga_rules().deploys
+    }
+
     fn plan(&mut self) -> Plan {
-        let names = &STEPS[..self.pick(&[0, 1, 2, 3, 4, 4])];
+        let mut names = STEPS[..self.pick(&[0, 1, 2, 3, 4, 4])].to_vec();
+        names.retain(|_| !self.deploys() || !self.rng.chance(5));
         let step = |name: &&str| Step {
             name: (*name).into(),
             kind: self.pick(&[
@@ -153,6 +158,7 @@ impl Dice {
             (None, plan) => Offer::Plan(plan.into()),
         };
         let by = Claimant {
+            deployed: self.deploys().then(|| Deployed::Other(self.plan().into())),
             worker: "w".into(),
             lease: Some(2000),
             policy: Policy {
@@ -174,7 +180,13 @@ impl Dice {
     fn about_saga(&mut self) -> SagaRecord {
         let (name, value) = (name(self.rng.below(SAGAS)), self.value());
         let step = self.pick(&STEPS).into();
-        match self.rng.below(28) {
+        match self.rng.below(if self.deploys() { 32 } else { 28 }) {
+            30.. => SagaRecord::Move(name),
+            29 if self.rng.chance(4) => SagaRecord::Erase(name),
+            28 if self.rng.chance(2) => {
+                let once = Some(100 + self.rng.below(3) as u64);
+                SagaRecord::Tagged(Tags { once, trace: None }, SagaRecord::Cancel(name).into())
+            }
             24.. => self.since_level_9(name, value),
             0..3 => SagaRecord::Start {
                 name,
@@ -363,7 +375,7 @@ fn can_go_on(state: &Decisions, saga: &Saga) -> bool {
     }
 }
 
-/// Returns the states that sagas were in, and what else has happened.
+/// Returns the states that sagas were in, and what else has happened. From seed 500 on, the cluster is upgraded.
 fn run(seed: u64) -> BTreeSet<String> {
     let (state, newest, mut reached) = (Decisions::default(), TxnId::default(), BTreeSet::new());
     let mut dice = Dice {
@@ -373,7 +385,10 @@ fn run(seed: u64) -> BTreeSet<String> {
         now: WEEK,
         newest,
     };
-    for _ in 0..500 {
+    for number in 0..500 {
+        if seed >= 500 && number == 50 {
+            dice.apply(Record::FeatureLevel(DEPLOY_LEVEL));
+        }
         dice.step();
         let table = dice.state.sagas();
         assert_eq!(rebuilt(table), *table);
@@ -407,6 +422,6 @@ fn run(seed: u64) -> BTreeSet<String> {
 #[test]
 fn no_order_of_records_breaks_the_table_or_strands_a_saga() {
     let run = |seed| catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}"));
-    let reached: BTreeSet<_> = (0..500).flat_map(run).collect();
+    let reached: BTreeSet<_> = (0..1000).flat_map(run).collect();
     assert_eq!(reached.len(), 8 + 2 + 5, "not every state: {reached:?}");
 }

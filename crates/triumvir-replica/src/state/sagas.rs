@@ -1,15 +1,19 @@
 //! The requests to the owner task about sagas. Only the leader answers them.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Claimant, Progress, Release, SagaName, SagaRecord};
+use triumvir_protocol::sagas::{Claimant, Progress, Release, SagaName, SagaRecord, Tags};
 use triumvir_transport::Origin;
 use triumvir_wire::sagas::Worker;
 use triumvir_wire::{ApiError, v1};
+
+use super::trace_parent::TraceParent;
 
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, ApiError>>;
 
@@ -19,11 +23,8 @@ pub(crate) enum SagaCall {
     Change(Change, Answer<v1::SagaDescription>),
     /// Answered when the saga has ended, or at that time.
     Describe(SagaName, Instant, Answer<v1::SagaDescription>),
-    /// If the search takes too long, the answer also has the name after which it must go on.
-    List(
-        v1::ListSagasRequest,
-        Answer<(v1::ListSagasResponse, Option<SagaName>)>,
-    ),
+    /// If the search takes too long, it comes back, and must be sent again.
+    List(Search, Answer<ControlFlow<v1::ListSagasResponse, Search>>),
     /// The schedules of a kind, after this change of one.
     Schedules(Arc<str>, Option<Change>, Answer<v1::SagaSchedulesResponse>),
     /// An attempt of this kind, and its progress.
@@ -43,12 +44,48 @@ pub(crate) enum SagaCall {
     Release(ReleaseCall),
 }
 
-/// Start, Signal, Send, Cancel, Retry, Skip, Terminate or Schedule.
+/// A list of sagas that is being made.
+#[derive(Debug)]
+pub(crate) struct Search {
+    pub(crate) request: v1::ListSagasRequest,
+    /// The last name that was looked at.
+    pub(crate) searched: SagaName,
+    /// One more than the request's limit at most, with their starts if it orders by those.
+    pub(crate) found: BTreeSet<(u64, SagaName)>,
+}
+
+/// A record that an application or an operator asks for, about one saga or schedule.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) name: SagaName,
     pub(crate) record: SagaRecord,
     pub(crate) audit: Option<Action>,
+    /// They are dropped below feature level 12.
+    pub(crate) tags: Tags,
+}
+
+impl Change {
+    pub(crate) fn new(name: SagaName, record: SagaRecord, audit: Option<Action>) -> Self {
+        let tags = Tags::default();
+        Self {
+            name,
+            record,
+            audit,
+            tags,
+        }
+    }
+
+    /// With the id of its request.
+    pub(crate) fn once(mut self, id: &str) -> Self {
+        self.tags.once = Some(triumvir_protocol::sagas::hash(id) as u64);
+        self
+    }
+
+    /// With the trace context of its request, if that is valid and sampled.
+    pub(crate) fn traced(mut self, traceparent: &str) -> Self {
+        self.tags.trace = TraceParent::sampled(traceparent).map(|parent| parent.to_string().into());
+        self
+    }
 }
 
 /// What the audit log says if a record is accepted.

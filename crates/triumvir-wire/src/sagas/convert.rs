@@ -1,9 +1,11 @@
 //! The messages about sagas that are both sent and stored.
 
-use triumvir_protocol::sagas::{Claimant, MoveKind, Plan, Policy, Release, Skip, Step, StepKind};
+use triumvir_protocol::sagas::{
+    Claimant, Deployed, MoveKind, Plan, Policy, Release, Skip, Step, StepKind,
+};
 
 use crate::v1::saga_release::Why;
-use crate::v1::{saga_event, saga_step};
+use crate::v1::{saga_event, saga_step, stored_claimant};
 use crate::{WireError, v1};
 
 impl From<&Plan> for v1::SagaPlan {
@@ -114,11 +116,16 @@ impl From<&Claimant> for v1::StoredClaimant {
             worker,
             lease,
             policy,
+            deployed,
         }: &Claimant,
     ) -> Self {
         Self {
             worker: worker.to_string(),
             lease: *lease,
+            deployed: deployed.as_ref().map(|deployed| match deployed {
+                Deployed::Same(list) => stored_claimant::Deployed::Same(*list),
+                Deployed::Other(plan) => stored_claimant::Deployed::Other((&**plan).into()),
+            }),
             policy: (*policy != Policy::default()).then_some(v1::RetryPolicy {
                 attempts: policy.attempts,
                 deadline_millis: policy.deadline,
@@ -129,13 +136,22 @@ impl From<&Claimant> for v1::StoredClaimant {
     }
 }
 
-impl From<v1::StoredClaimant> for Claimant {
-    fn from(stored: v1::StoredClaimant) -> Self {
-        Self {
+impl TryFrom<v1::StoredClaimant> for Claimant {
+    type Error = WireError;
+
+    fn try_from(stored: v1::StoredClaimant) -> Result<Self, WireError> {
+        Ok(Self {
             worker: stored.worker.into(),
             lease: stored.lease,
             policy: stored.policy.unwrap_or_default().into(),
-        }
+            deployed: match stored.deployed {
+                None => None,
+                Some(stored_claimant::Deployed::Same(list)) => Some(Deployed::Same(list)),
+                Some(stored_claimant::Deployed::Other(plan)) => {
+                    Some(Deployed::Other(Plan::try_from(&plan)?.into()))
+                }
+            },
+        })
     }
 }
 

@@ -1,8 +1,8 @@
 //! What callers are told about sagas.
 
 use triumvir_protocol::sagas::{
-    Child, FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, Step, StepKind,
-    Tombstone,
+    Cancel, Child, FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, Step,
+    StepKind, Tombstone,
 };
 
 use crate::versions::FLOW_LEVEL;
@@ -55,6 +55,7 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
         started_millis: saga.started,
         ended_millis: saga.ended.unwrap_or_default(),
         due_millis: due.unwrap_or_default(),
+        cancel: cancel(saga).into(),
         restored: saga.restored,
         worker: saga.worker().map(ToString::to_string).unwrap_or_default(),
         unheard: saga.unheard().map(ToString::to_string).collect(),
@@ -68,6 +69,16 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
             .map(|parent| parent.name.to_string()),
         finished: saga.is_through() && saga.ended.is_none(),
         ..v1::SagaDescription::default()
+    }
+}
+
+fn cancel(saga: &Saga) -> v1::SagaCancel {
+    match saga.cancel {
+        None => v1::SagaCancel::Unspecified,
+        Some(Cancel::Accepted) if saga.terminated => v1::SagaCancel::Unspecified,
+        Some(Cancel::Accepted) if saga.is_cancel_uncertain() => v1::SagaCancel::Uncertain,
+        Some(Cancel::Accepted) => v1::SagaCancel::Accepted,
+        Some(Cancel::TooLate) => v1::SagaCancel::TooLate,
     }
 }
 
@@ -177,6 +188,7 @@ pub fn attempt(
         step_key: step_key.unwrap_or_default(),
         given_up: saga.undoes_unknown(),
         local,
+        traceparent: saga.trace.as_deref().unwrap_or_default().into(),
         feature_level,
         visit: if flows {
             visit(saga.path.current_repeats())
@@ -227,6 +239,7 @@ pub fn kind(sagas: &Sagas, name: &str, kind: &Kind, now: u64) -> v1::SagaKind {
         terminated: kind.counts.terminated,
         failing: kind.failing as u64,
         unheard: kind.unheard as u64,
+        unserved: 0,
         blocked: String::new(),
         on_disk: kind.parked as u64,
         unclaimed_millis: next

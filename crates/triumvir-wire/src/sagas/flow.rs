@@ -1,12 +1,12 @@
 //! Checks and converts what steps say about the rest of their sagas, and schedules.
 
 use triumvir_protocol::sagas::{
-    CHILDREN_MAX, ChildState, Goto, SagaName, Schedule, Then, Wake, hash,
+    CHILDREN_MAX, ChildState, Goto, Overlap, SagaName, Schedule, Then, Wake, hash,
 };
 
 use super::check::{malformed, name, value, word};
 use super::worker::WITHIN_MAX;
-use crate::v1::{saga_child, saga_then};
+use crate::v1::{saga_child, saga_schedule, saga_then};
 use crate::{Code, Failure, v1};
 
 /// The children of one step are in one record.
@@ -119,6 +119,16 @@ impl v1::SagaThen {
 impl From<v1::SagaSchedule> for Schedule {
     fn from(wire: v1::SagaSchedule) -> Self {
         Self {
+            overlap: match wire.overlap() {
+                saga_schedule::Overlap::Unspecified => None,
+                saga_schedule::Overlap::Allow => Some(Overlap::Allow),
+                saga_schedule::Overlap::Skip => Some(Overlap::Skip),
+                saga_schedule::Overlap::Wait => Some(Overlap::Wait),
+            },
+            catch_up: wire.catch_up_millis,
+            paused: wire.paused,
+            last: wire.last.map(|name| SagaName(name.into())),
+            left_out: wire.left_out_millis,
             cron: wire.cron.into(),
             zone: wire.zone.into(),
             input: wire.input.into(),
@@ -135,6 +145,16 @@ impl From<(&SagaName, &Schedule)> for v1::SagaSchedule {
             zone: schedule.zone.to_string(),
             input: schedule.input.to_string(),
             next_millis: schedule.next,
+            overlap: i32::from(match schedule.overlap {
+                None => saga_schedule::Overlap::Unspecified,
+                Some(Overlap::Allow) => saga_schedule::Overlap::Allow,
+                Some(Overlap::Skip) => saga_schedule::Overlap::Skip,
+                Some(Overlap::Wait) => saga_schedule::Overlap::Wait,
+            }),
+            catch_up_millis: schedule.catch_up,
+            paused: schedule.paused,
+            last: schedule.last.as_ref().map(ToString::to_string),
+            left_out_millis: schedule.left_out,
         }
     }
 }

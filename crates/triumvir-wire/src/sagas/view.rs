@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use crate::v1::saga_schedule::Overlap;
 use crate::{ids, v1};
 
 type Values = BTreeMap<String, Box<RawValue>>;
@@ -34,6 +35,11 @@ pub struct SagaView {
     pub visit: Option<u32>,
     pub parent: Option<String>,
     pub finished: bool,
+    /// `accepted`, `uncertain` or `too-late`.
+    pub cancel: Option<&'static str>,
+    pub other_plan: bool,
+    pub throttled: bool,
+    pub chooses: bool,
     /// `None` in a list, and for a saga that ended long ago.
     #[serde(flatten)]
     pub details: Option<SagaDetails>,
@@ -80,6 +86,12 @@ pub struct ScheduleView {
     pub zone: String,
     pub input: Box<RawValue>,
     pub next_millis: Option<u64>,
+    /// `allow`, `skip` or `wait`.
+    pub overlap: &'static str,
+    pub catch_up_millis: Option<u64>,
+    pub paused: bool,
+    pub last: Option<String>,
+    pub left_out_millis: Option<u64>,
 }
 
 /// See [`v1::FailedAttempt`].
@@ -106,6 +118,7 @@ pub struct PlanView {
     pub within_millis: Option<u64>,
     pub objection: Option<String>,
     pub running: bool,
+    pub workers: Vec<String>,
     pub worker: Option<String>,
 }
 
@@ -167,6 +180,8 @@ pub struct AttemptView {
     pub progress: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traceparent: Option<String>,
 }
 
 /// See [`v1::LocalAttempt`].
@@ -195,6 +210,7 @@ pub struct KindView {
     pub unheard: u64,
     pub blocked: Option<String>,
     pub on_disk: u64,
+    pub unserved: u64,
 }
 
 /// The stable word for a state.
@@ -214,6 +230,12 @@ pub fn state_word(state: v1::SagaState) -> &'static str {
 
 impl From<v1::SagaDescription> for SagaView {
     fn from(wire: v1::SagaDescription) -> Self {
+        let cancel = match wire.cancel() {
+            v1::SagaCancel::Unspecified => None,
+            v1::SagaCancel::Accepted => Some("accepted"),
+            v1::SagaCancel::Uncertain => Some("uncertain"),
+            v1::SagaCancel::TooLate => Some("too-late"),
+        };
         let (state, plan) = (state_word(wire.state()), wire.plan.unwrap_or_default());
         let details = set(wire.input).map(|input| SagaDetails {
             input: json(input),
@@ -252,6 +274,10 @@ impl From<v1::SagaDescription> for SagaView {
             visit: set(wire.visit),
             parent: wire.parent,
             finished: wire.finished,
+            cancel,
+            other_plan: wire.other_plan,
+            throttled: wire.throttled,
+            chooses: wire.chooses,
             details,
         }
     }
@@ -277,6 +303,7 @@ impl From<v1::SagaAttempt> for AttemptView {
             feature_level: set(wire.feature_level),
             progress: wire.progress.map(json),
             parent: wire.parent,
+            traceparent: set(wire.traceparent),
             local: wire.local.map(|local| LocalView {
                 at_millis: local.at_millis,
                 refusal_undoes: local.refusal_undoes,
@@ -304,6 +331,7 @@ impl From<v1::SagaKind> for KindView {
             unheard: wire.unheard,
             blocked: set(wire.blocked),
             on_disk: wire.on_disk,
+            unserved: wire.unserved,
         }
     }
 }
@@ -320,6 +348,7 @@ impl From<v1::DeclaredPlan> for PlanView {
             retired: retired.into_iter().map(|one| one.name).collect(),
             within_millis: plan.within_millis,
             objection: set(wire.objection),
+            workers: wire.workers,
             running: wire.running,
             worker: set(wire.worker),
         }
@@ -329,6 +358,15 @@ impl From<v1::DeclaredPlan> for PlanView {
 impl From<v1::SagaSchedule> for ScheduleView {
     fn from(wire: v1::SagaSchedule) -> Self {
         Self {
+            overlap: match wire.overlap() {
+                Overlap::Unspecified | Overlap::Allow => "allow",
+                Overlap::Skip => "skip",
+                Overlap::Wait => "wait",
+            },
+            catch_up_millis: wire.catch_up_millis,
+            paused: wire.paused,
+            last: wire.last,
+            left_out_millis: wire.left_out_millis,
             name: wire.name,
             cron: wire.cron,
             zone: wire.zone,

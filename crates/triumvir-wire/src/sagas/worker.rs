@@ -166,7 +166,7 @@ pub fn claimant(request: &v1::ClaimRequest) -> Result<Claimant, Failure> {
     Ok(Claimant {
         worker: plain(&request.worker),
         lease,
-        policy: Policy::default(),
+        ..Claimant::default()
     })
 }
 

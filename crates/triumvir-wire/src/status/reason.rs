@@ -82,6 +82,10 @@ impl From<Refusal> for Reason {
             Refusal::TookEffect => Self::of("took-effect"),
             Refusal::ChildExists => Self::of("child-exists"),
             Refusal::TooManyChildren => Self::of("too-many-children"),
+            Refusal::CancelTooLate => Self::of("cancel-too-late"),
+            Refusal::NoPlace => Self::of("no-place"),
+            Refusal::StillOpen => Self::of("saga-open"),
+            Refusal::UnknownSchedule => Self::of("unknown-schedule"),
             Refusal::NoCall => Self::of("not-a-call"),
             Refusal::TooManySchedules => Self::of("too-many-schedules"),
         }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Buf as _;
 use triumvir_protocol::sagas::{
-    Attempt, Binding, Child, ChildState, CurrentStep, FailedAttempt, Family, Heard, Mailbox, Move,
-    Parent, Path, Plan, Saga, SagaName, Signal, Stuck, Tombstone, Wish, released,
+    Attempt, Binding, Cancel, Child, ChildState, CurrentStep, FailedAttempt, Family, Heard,
+    Mailbox, Move, Parent, Path, Plan, Saga, SagaName, Signal, Stuck, Tombstone, Wish, released,
 };
 
 use super::set;
@@ -70,6 +70,13 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         children: saga.family.children.iter().map(child_wire).collect(),
         is_history: saga.is_history,
         seed: saga.seed,
+        pinned: saga.pinned,
+        cancel: i32::from(match saga.cancel {
+            None => v1::SagaCancel::Unspecified,
+            Some(Cancel::Accepted) => v1::SagaCancel::Accepted,
+            Some(Cancel::TooLate) => v1::SagaCancel::TooLate,
+        }),
+        trace: saga.trace.as_deref().map(Into::into),
         replaces: saga.replaces.iter().flat_map(tombstone_bytes).collect(),
     }
 }
@@ -214,6 +221,11 @@ pub(super) fn saga(
 ) -> Result<(SagaName, Saga), WireError> {
     let plan = |at| set("saga.plan", plans.get(at as usize).cloned());
     let (step, stuck) = (current_step(&stored)?, stuck(&stored));
+    let cancel = match stored.cancel() {
+        v1::SagaCancel::Unspecified => None,
+        v1::SagaCancel::Accepted | v1::SagaCancel::Uncertain => Some(Cancel::Accepted),
+        v1::SagaCancel::TooLate => Some(Cancel::TooLate),
+    };
     let (moves, inbox) = (stored.moves.into_iter(), stored.inbox.into_iter());
     let (signals, failures) = (
         stored.signals.into_iter(),
@@ -253,6 +265,9 @@ pub(super) fn saga(
         terminated: stored.terminated,
         is_history: stored.is_history,
         seed: stored.seed,
+        pinned: stored.pinned,
+        cancel,
+        trace: stored.trace.map(Into::into),
         replaces: (!stored.replaces.is_empty())
             .then(|| tombstone(&stored.replaces))
             .transpose()?,
@@ -293,7 +308,7 @@ fn attempt(mut stored: stored::Attempt) -> Result<Attempt, WireError> {
         binding: binding(set("attempt.binding", stored.binding)?)?,
         until: stored.until,
         result: stored.result.map(result).transpose()?,
-        by: stored.by.map(Into::into),
+        by: stored.by.map(TryInto::try_into).transpose()?,
         then: then.map(Into::into).unwrap_or_default(),
         beat: stored.beat,
         progress_number: stored.progress_number,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use triumvir_protocol::sagas::{Offer, Plan, Progress, SagaName, SagaRecord, Step};
+use triumvir_protocol::sagas::{Offer, Plan, Progress, SagaName, SagaRecord, Step, Tags};
 use triumvir_protocol::{Record, TxnId};
 
 use super::saga::{signal, signal_wire};
@@ -19,6 +19,10 @@ pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
     if let SagaRecord::Release(_, _, at) = inner {
         traceback = at.as_deref().map(Into::into);
     }
+    let tags = match inner {
+        SagaRecord::Tagged(tags, _) => tags.clone(),
+        _ => Tags::default(),
+    };
     let (name, txn, kind) = kind_wire(inner);
     v1::SagaRecord {
         now_millis,
@@ -27,6 +31,8 @@ pub(super) fn wire(now_millis: u64, record: &SagaRecord) -> v1::SagaRecord {
         kind: Some(kind),
         traceback,
         audit,
+        once: tags.once,
+        trace: tags.trace.as_deref().map(Into::into),
     }
 }
 
@@ -81,7 +87,10 @@ fn kind_wire(record: &SagaRecord) -> (Option<&SagaName>, Option<TxnId>, Kind) {
         SagaRecord::Withdraw(kind, plan) => {
             (None, None, Kind::Withdraw(plan_wire(kind, plan, false)))
         }
-        SagaRecord::Audited { record, .. } => kind_wire(record),
+        SagaRecord::Audited { record, .. } | SagaRecord::Tagged(_, record) => kind_wire(record),
+        SagaRecord::Move(name) => (Some(name), None, Kind::Move(Empty {})),
+        SagaRecord::Erase(name) => (Some(name), None, Kind::Erase(Empty {})),
+        SagaRecord::Pause(name, paused) => (Some(name), None, Kind::Pause(*paused)),
         SagaRecord::Send {
             name,
             signal,
@@ -153,6 +162,10 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
     let name = SagaName(stored.name.into());
     let txn = ids::optional_txn("saga.txn", &stored.txn)?;
     let record = kind(name, txn, set("saga.kind", stored.kind)?, stored.traceback)?;
+    let record = match (stored.once, stored.trace.map(Into::into)) {
+        (None, None) => record,
+        (once, trace) => SagaRecord::Tagged(Tags { once, trace }, record.into()),
+    };
     let record = match stored.audit {
         None => record,
         Some(Audit { by, action }) => SagaRecord::Audited {
@@ -185,7 +198,7 @@ fn kind(
                 claim::Offer::Step(step) => Offer::Step(Step::try_from(&step)?),
             },
             timeout: claim.timeout_millis,
-            by: claim.by.map(Into::into),
+            by: claim.by.map(TryInto::try_into).transpose()?,
         },
         Kind::Result(result) => SagaRecord::Result {
             txn: set("saga.txn", txn)?,
@@ -200,6 +213,9 @@ fn kind(
             let traceback = traceback.map(Into::into);
             SagaRecord::Release(set("saga.txn", txn)?, how.try_into()?, traceback)
         }
+        Kind::Move(_) => SagaRecord::Move(name),
+        Kind::Erase(_) => SagaRecord::Erase(name),
+        Kind::Pause(paused) => SagaRecord::Pause(name, paused),
         Kind::Tick(_) => SagaRecord::Tick,
         Kind::Signal(signal) => SagaRecord::Signal {
             name,

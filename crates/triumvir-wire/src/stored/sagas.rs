@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
 use prost::Message as _;
-use triumvir_protocol::sagas::{Counts, Plan, SagaName, Sagas};
+use triumvir_protocol::sagas::{Counts, Plan, SagaName, Sagas, Trail};
 
 use super::saga::{TOMBSTONE_BYTES, saga, saga_wire, tombstone, tombstone_bytes};
 use super::{StoredError, saga_records};
@@ -47,6 +47,7 @@ pub(super) fn wire(table: &Sagas) -> Option<v1::StoredSagas> {
             failed: kind.counts.failed,
             terminated: kind.counts.terminated,
             parked: kind.parked as u64,
+            trails: kind.trails.0.iter().map(trail_wire).collect(),
         });
     let declared = table.declared().iter().flat_map(|(kind, declared)| {
         let plans = declared.0.iter();
@@ -106,6 +107,9 @@ pub(super) fn read(mut stored: v1::StoredSagas) -> Result<Sagas, StoredError> {
     );
     for one in stored.counts {
         table.count(&one.kind, |own| *own = counts(&one));
+        if let Some(trails) = table.trails_mut(&one.kind) {
+            trails.0 = one.trails.iter().map(trail).collect();
+        }
     }
     for one in stored.schedules {
         table.schedule(SagaName(one.name.as_str().into()), Some(one.into()));
@@ -128,5 +132,21 @@ fn counts(one: &stored_sagas::Counts) -> Counts {
         refused: one.refused,
         failed: one.failed,
         terminated: one.terminated,
+    }
+}
+
+fn trail_wire(one: &Trail) -> stored_sagas::Trail {
+    stored_sagas::Trail {
+        list: one.list,
+        followed: one.followed,
+        chosen: one.chosen,
+    }
+}
+
+fn trail(one: &stored_sagas::Trail) -> Trail {
+    Trail {
+        list: one.list,
+        followed: one.followed,
+        chosen: one.chosen,
     }
 }

@@ -11,6 +11,9 @@ use super::saga::{saga, saga_wire};
 use super::{StoredError, decode, set};
 use crate::v1;
 
+/// The key of the row that says how far the index of starts is complete.
+pub const INDEXED: &[u8] = b"a";
+const START: u8 = b'b';
 const SAGA: u8 = b's';
 const TIMER: u8 = b't';
 const TXN: u8 = b'x';
@@ -18,6 +21,24 @@ const TXN: u8 = b'x';
 /// The key of a saga.
 pub fn saga_key(name: &SagaName) -> Vec<u8> {
     [&[SAGA], name.0.as_bytes()].concat()
+}
+
+/// The key of the time of its start.
+pub fn start_key(name: &SagaName) -> Vec<u8> {
+    [&[START], name.0.as_bytes()].concat()
+}
+
+/// The value of that row.
+pub fn encode_start(saga: &Saga) -> Bytes {
+    Bytes::copy_from_slice(&saga.started.to_be_bytes())
+}
+
+/// The name and the time in a row, if that is the row of a start.
+pub fn start(key: &[u8], value: &[u8]) -> Option<(SagaName, u64)> {
+    Some((
+        name(key.strip_prefix(&[START])?),
+        u64::from_be_bytes(value.try_into().ok()?),
+    ))
 }
 
 /// The key of its timer.
@@ -46,7 +67,7 @@ pub fn timer(key: &[u8]) -> Option<(u64, SagaName)> {
     Some((u64::from_be_bytes(*at), name(rest)))
 }
 
-/// The rows of both indexes that point to a saga.
+/// The rows that point to a saga by its timer and its past attempts.
 pub fn index_rows(name: &SagaName, saga: &Saga) -> impl Iterator<Item = (Vec<u8>, Bytes)> {
     let timer = saga.timer().map(|at| (timer_key(at, name), Bytes::new()));
     let pointer = Bytes::from(name.to_string());

@@ -121,6 +121,7 @@ fn records_with_terms() -> Vec<SagaRecord> {
         offer,
         timeout: 60_000,
         by: Some(Claimant {
+            deployed: None,
             worker: "shop:7".into(),
             lease: Some(2000),
             policy,
@@ -230,6 +231,7 @@ fn records_with_flows() -> Vec<SagaRecord> {
         zone: "UTC".into(),
         input: "2".into(),
         next: Some(5),
+        ..Schedule::default()
     };
     let skip = Skip {
         step: "fork".into(),
@@ -326,6 +328,76 @@ pub(crate) fn level_11() -> (Vec<Record>, Decisions) {
         state.apply(1, Record::Saga(20_000, record));
     }
     (records, read_back(&state))
+}
+
+/// The same for level 12. The third saga is with a worker of another release.
+pub(crate) fn level_12() -> (Vec<Record>, Decisions) {
+    let mut state = Decisions::default();
+    state.apply(1, Record::FeatureLevel(12));
+    let steps = ["charge", "ship"].map(|name| Step::new(name, StepKind::Call));
+    let plan = |version| {
+        Arc::new(Plan {
+            steps: steps.to_vec(),
+            version,
+            ..Plan::default()
+        })
+    };
+    let claim = |key, deployed| SagaRecord::Claim {
+        name: name(key),
+        txn: TxnId::at_millis(key),
+        offer: Offer::Plan(plan(1)),
+        timeout: 60_000,
+        by: Some(Claimant {
+            deployed: Some(deployed),
+            ..Claimant::default()
+        }),
+    };
+    let tagged = |once, trace: Option<&str>, record| {
+        SagaRecord::Tagged(
+            Tags {
+                once,
+                trace: trace.map(Into::into),
+            },
+            Box::new(record),
+        )
+    };
+    let seen = Schedule {
+        next: Some(5),
+        overlap: Some(Overlap::Skip),
+        catch_up: Some(1000),
+        ..Schedule::default()
+    };
+    let records = vec![
+        tagged(None, Some("00-1-2-01"), start(1, "1", None)),
+        claim(1, Deployed::Same(list_of(&steps))),
+        SagaRecord::Result {
+            txn: TxnId::at_millis(1),
+            digest: None,
+            value: "1".into(),
+            then: Then::default(),
+        },
+        start(2, "2", None),
+        SagaRecord::Cancel(name(2)),
+        SagaRecord::Erase(name(2)),
+        start(3, "3", None),
+        claim(3, Deployed::Other(plan(2))),
+        tagged(Some(7), None, SagaRecord::Cancel(name(3))),
+        SagaRecord::Declare {
+            kind: "order".into(),
+            plan: plan(2),
+            keep: false,
+        },
+        SagaRecord::Move(name(1)),
+        SagaRecord::Schedule(name(4), Some(seen.clone())),
+        SagaRecord::Fire {
+            name: name(4),
+            seen,
+            saga: Some(name(5)),
+            next: 6,
+        },
+        SagaRecord::Pause(name(4), true),
+    ];
+    applied_to(state, records)
 }
 
 /// The keys and values of the rows of a waiting saga.

@@ -12,7 +12,7 @@ use triumvir_wire::stored::{
     encode_records,
 };
 
-use crate::sagas::{level_7, level_8, level_9, level_11};
+use crate::sagas::{level_7, level_8, level_9, level_11, level_12};
 
 fn terms(mode: Mode) -> Terms {
     Terms::from_parts(mode, Digest([7; 32]), [1, 2].map(ParticipantId)).unwrap()
@@ -377,6 +377,8 @@ fn the_formats_are_fixed() {
         format!("level-10-state {}", hex(encode_decisions(&level_10().1))),
         format!("level-11 {}", hex(encode_records(&level_11().0))),
         format!("level-11-state {}", hex(encode_decisions(&level_11().1))),
+        format!("level-12 {}", hex(encode_records(&level_12().0))),
+        format!("level-12-state {}", hex(encode_decisions(&level_12().1))),
     ];
     lines.extend(
         branches()

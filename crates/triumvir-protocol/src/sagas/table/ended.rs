@@ -69,6 +69,20 @@ impl Sagas {
             .is_some_and(|ended| !self.keeps_ended && ended.saturating_add(KEPT_FOR) <= now)
     }
 
+    /// Whether a whole saga is that old. The tombstone of an erased one can be younger.
+    #[doc(hidden)]
+    pub fn has_expired_whole(&self, now: u64) -> bool {
+        let ended = self.ended.front().and_then(|name| self.get(name)?.ended);
+        ended.is_some_and(|ended| !self.keeps_ended && ended.saturating_add(KEPT_FOR) <= now)
+    }
+
+    /// Leaves only the tombstone of this ended saga.
+    pub(crate) fn erase(&mut self, name: SagaName) {
+        remove_last(&mut self.ended, &name);
+        self.ended.push_front(name);
+        self.bury_oldest();
+    }
+
     /// Whether the last saga with this name has ended, and is still known.
     #[doc(hidden)]
     pub fn has_ended(&self, name: &SagaName) -> bool {

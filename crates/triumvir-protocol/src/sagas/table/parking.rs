@@ -22,6 +22,11 @@ pub trait Shelf: Debug + Send + Sync {
     fn saga(&self, name: &SagaName) -> Option<Saga>;
     /// The first `count` whose names are above `after`.
     fn sagas_after(&self, after: &SagaName, count: usize) -> Vec<(SagaName, Saga)>;
+    /// The same sagas, with only the times of their starts.
+    fn starts_after(&self, after: &SagaName, count: usize) -> Vec<(SagaName, u64)> {
+        let sagas = self.sagas_after(after, count).into_iter();
+        sagas.map(|(name, saga)| (name, saga.started)).collect()
+    }
     /// The first `count` [timers](Saga::timer) from `first` on, with the names of their sagas.
     fn timers_from(&self, first: &(u64, SagaName), count: usize) -> Vec<(u64, SagaName)>;
     /// The one that has this among its [transactions](Saga::transactions).
@@ -150,25 +155,55 @@ impl Sagas {
 
     /// The sagas whose names are above `after`, in that order. The parked ones are left out unless `all` is set.
     pub fn after(&self, after: SagaName, all: bool) -> impl Iterator<Item = (SagaName, Arc<Saga>)> {
+        self.merged(after, all, Arc::clone, |shelf, after| {
+            let sagas = shelf.sagas_after(after, PAGE).into_iter();
+            sagas.map(|(name, saga)| (name, saga.into())).collect()
+        })
+    }
+
+    /// The same sagas, with only the times of their starts. That is much faster.
+    pub fn starts_after(
+        &self,
+        after: SagaName,
+        all: bool,
+    ) -> impl Iterator<Item = (SagaName, u64)> {
+        self.merged(
+            after,
+            all,
+            |saga| saga.started,
+            |shelf, after| shelf.starts_after(after, PAGE),
+        )
+    }
+
+    fn merged<T>(
+        &self,
+        after: SagaName,
+        all: bool,
+        of: impl Fn(&Arc<Saga>) -> T,
+        read: impl Fn(&dyn Shelf, &SagaName) -> Vec<(SagaName, T)>,
+    ) -> impl Iterator<Item = (SagaName, T)> {
         let here = self.all.range((Excluded(after.clone()), Unbounded));
         let mut here = here
-            .map(|(name, saga)| (name.clone(), saga.clone()))
+            .map(move |(name, saga)| (name.clone(), of(saga)))
             .peekable();
         let (mut last, mut page) = (Some(after).filter(|_| all), VecDeque::new());
         let rows = std::iter::from_fn(move || {
             if page.is_empty() {
-                page = self.shelf()?.sagas_after(last.as_ref()?, PAGE).into();
+                page = read(self.shelf()?, last.as_ref()?).into();
                 last = page.back().map(|(name, _)| name.clone());
             }
             page.pop_front()
         });
-        let mut parked = rows.filter(|(name, _)| !self.is_hidden(name)).peekable();
+        let mut parked = rows
+            .filter(|(name, _)| !self.parked.shadowed.contains(name))
+            .peekable();
         std::iter::from_fn(move || {
             let is_first = |(name, _): &_| here.peek().is_none_or(|(other, _)| name < other);
-            let first = parked.next_if(is_first);
-            first
-                .map(|(name, saga)| (name, saga.into()))
-                .or_else(|| here.next())
+            parked.next_if(is_first).or_else(|| {
+                let (own, value) = here.next()?;
+                parked.next_if(|(name, _)| *name == own);
+                Some((own, value))
+            })
         })
     }
 

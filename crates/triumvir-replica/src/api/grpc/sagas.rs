@@ -120,6 +120,30 @@ impl Sagas for Service {
         self.answer(self.terminate_saga(call, request.into_inner()).await)
     }
 
+    async fn r#move(
+        &self,
+        request: Request<v1::MoveSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.move_saga(call, request.into_inner()).await)
+    }
+
+    async fn erase(
+        &self,
+        request: Request<v1::EraseSagaRequest>,
+    ) -> Result<Response<v1::SagaDescription>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.erase_saga(call, request.into_inner()).await)
+    }
+
+    async fn pause_schedule(
+        &self,
+        request: Request<v1::PauseScheduleRequest>,
+    ) -> Result<Response<v1::SagaSchedulesResponse>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(self.set_pause(call, request.into_inner()).await)
+    }
+
     async fn plans(
         &self,
         request: Request<v1::SagaPlansRequest>,

@@ -209,6 +209,14 @@ fn part(number: usize, mut object: Object<'_>) -> Result<v1::Part, Problem> {
     })
 }
 
+/// The header `traceparent`, or nothing.
+pub(super) fn traceparent(headers: &axum::http::HeaderMap) -> String {
+    let value = headers
+        .get("traceparent")
+        .and_then(|value| value.to_str().ok());
+    value.unwrap_or_default().to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -79,6 +79,16 @@ fn api_routes(shared: Arc<Shared>) -> Router {
         .route("/v1/sagas/{kind}/{key}/skip", post(sagas::skip))
         .route("/v1/sagas/{kind}/{key}/terminate", post(sagas::terminate))
         .route("/v1/sagas/{kind}/{key}/signals", post(sagas::send))
+        .route("/v1/sagas/{kind}/{key}/move", post(sagas::move_on))
+        .route("/v1/sagas/{kind}/{key}/erase", post(sagas::erase))
+        .route(
+            "/v1/schedules/{kind}/{name}/pause",
+            post(schedules::pause::<true>),
+        )
+        .route(
+            "/v1/schedules/{kind}/{name}/resume",
+            post(schedules::pause::<false>),
+        )
         .route("/v1/schedules/{kind}", get(schedules::list))
         .route(
             "/v1/schedules/{kind}/{name}",

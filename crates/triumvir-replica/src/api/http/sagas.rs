@@ -51,6 +51,9 @@ pub(super) struct Filter {
     ended: bool,
     limit: Option<u32>,
     after: String,
+    prefix: String,
+    newest: bool,
+    after_millis: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -60,10 +63,10 @@ struct Start {
     transaction: Option<String>,
 }
 
-/// Unknown parameters of a signal have always been ignored.
+/// Unknown parameters of a signal or a cancel have always been ignored.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct SignalId {
+pub(super) struct RequestId {
     id: String,
 }
 
@@ -86,7 +89,7 @@ struct Input {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Empty {}
+pub(super) struct Empty {}
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -151,6 +154,7 @@ pub(super) async fn start(
         name: named(path)?.saga(),
         input: asked.input.get().into(),
         txn: txn.map(ids::txn_bytes).unwrap_or_default(),
+        traceparent: requests::traceparent(&headers),
     };
     let call = api.call(origin, Code::SagaUnanswered);
     Ok(described(
@@ -197,6 +201,9 @@ pub(super) async fn list(
         ended: asked.ended,
         limit: asked.limit.unwrap_or_default(),
         after: asked.after,
+        prefix: asked.prefix,
+        newest: asked.newest,
+        after_millis: asked.after_millis,
     };
     let found = api
         .service
@@ -214,7 +221,7 @@ pub(super) async fn signal(
     State(api): State<Api>,
     Extension(origin): Extension<Origin>,
     path: Segments,
-    query: Result<Query<SignalId>, QueryRejection>,
+    query: Result<Query<RequestId>, QueryRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Described {
@@ -250,6 +257,7 @@ pub(super) async fn send(
         value: asked.value.get().into(),
         id: asked.id.unwrap_or_default(),
         txn: txn.transpose()?.map(ids::txn_bytes).unwrap_or_default(),
+        traceparent: requests::traceparent(&headers),
         start: asked.start.map(|start| start.0.input.get().into()),
     };
     let call = api.call(origin, Code::SagaUnanswered);
@@ -263,11 +271,13 @@ pub(super) async fn cancel(
     State(api): State<Api>,
     Extension(origin): Extension<Origin>,
     path: Segments,
+    query: Result<Query<RequestId>, QueryRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Described {
     let Fields(Reason { because }) = required(&api.body(&headers, body).await?)?;
     let request = v1::CancelSagaRequest {
+        id: parameters(query)?.id,
         name: named(path)?.saga(),
         because,
     };
@@ -282,11 +292,13 @@ pub(super) async fn terminate(
     State(api): State<Api>,
     Extension(origin): Extension<Origin>,
     path: Segments,
+    query: Result<Query<RequestId>, QueryRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Described {
     let Fields(Reason { because }) = required(&api.body(&headers, body).await?)?;
     let request = v1::TerminateSagaRequest {
+        id: parameters(query)?.id,
         name: named(path)?.saga(),
         because,
     };
@@ -294,6 +306,41 @@ pub(super) async fn terminate(
     Ok(described(
         &api,
         api.service.terminate_saga(call, request).await?,
+    ))
+}
+
+pub(super) async fn move_on(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let Fields(Reason { because }) = required(&api.body(&headers, body).await?)?;
+    let request = v1::MoveSagaRequest {
+        name: named(path)?.saga(),
+        because,
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(&api, api.service.move_saga(call, request).await?))
+}
+
+pub(super) async fn erase(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Described {
+    let Fields(Reason { because }) = required(&api.body(&headers, body).await?)?;
+    let request = v1::EraseSagaRequest {
+        name: named(path)?.saga(),
+        because,
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(described(
+        &api,
+        api.service.erase_saga(call, request).await?,
     ))
 }
 

@@ -13,7 +13,7 @@ use triumvir_wire::{Code, v1};
 use super::answers::Json;
 use super::problem::Problem;
 use super::requests::Fields;
-use super::sagas::{Segments, named, required};
+use super::sagas::{Empty, Segments, named, required};
 use super::transactions::Api;
 
 #[derive(Deserialize)]
@@ -23,6 +23,16 @@ struct Definition {
     zone: Option<String>,
     #[serde(default)]
     input: Box<RawValue>,
+    overlap: Option<Overlap>,
+    catch_up_millis: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Overlap {
+    Allow,
+    Skip,
+    Wait,
 }
 
 #[derive(Serialize)]
@@ -45,10 +55,33 @@ pub(super) async fn set(
         cron: asked.cron,
         zone: asked.zone.unwrap_or_default(),
         input: asked.input.get().into(),
-        next_millis: None,
+        overlap: i32::from(match asked.overlap {
+            None => v1::saga_schedule::Overlap::Unspecified,
+            Some(Overlap::Allow) => v1::saga_schedule::Overlap::Allow,
+            Some(Overlap::Skip) => v1::saga_schedule::Overlap::Skip,
+            Some(Overlap::Wait) => v1::saga_schedule::Overlap::Wait,
+        }),
+        catch_up_millis: asked.catch_up_millis,
+        ..v1::SagaSchedule::default()
     };
     let call = api.call(origin, Code::SagaUnanswered);
     Ok(listed(&api, api.service.set_schedule(call, request).await?))
+}
+
+pub(super) async fn pause<const PAUSED: bool>(
+    State(api): State<Api>,
+    Extension(origin): Extension<Origin>,
+    path: Segments,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Listed>, Problem> {
+    let Fields(Empty {}) = required(&api.body(&headers, body).await?)?;
+    let request = v1::PauseScheduleRequest {
+        name: named(path)?.saga(),
+        paused: PAUSED,
+    };
+    let call = api.call(origin, Code::SagaUnanswered);
+    Ok(listed(&api, api.service.set_pause(call, request).await?))
 }
 
 pub(super) async fn remove(

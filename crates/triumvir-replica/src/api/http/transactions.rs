@@ -85,10 +85,7 @@ pub(super) async fn commit(
     let txn = requests::txn("id", &id)?;
     let body = api.body(&headers, body).await?;
     let (mut request, outside, step) = requests::commit(txn, &body)?;
-    let trace_parent = headers
-        .get("traceparent")
-        .and_then(|value| value.to_str().ok());
-    request.trace_parent = trace_parent.unwrap_or_default().to_owned();
+    request.trace_parent = requests::traceparent(&headers);
     let call = api.call(origin, Code::OutcomeUnknown);
     let request = Some(request);
     let Some(step) = step else {

@@ -77,6 +77,8 @@ pub(crate) struct Owner {
     role: Role,
     election: Election,
     log: Option<ReplicatedLog>,
+    /// The last entry that erases a saga, until the log is told about it.
+    erased: Option<u64>,
     proposals: Proposals,
     callers: Callers,
     /// The client of each transaction in progress whose certificate names the participants that it may use.
@@ -132,6 +134,7 @@ impl Owner {
             role: Role::Following,
             election: Election::default(),
             log: None,
+            erased: None,
             proposals: Proposals::new(&config),
             callers: Callers::new(config.applied_wait),
             limited_clients: HashMap::new(),
@@ -227,7 +230,7 @@ impl Owner {
         let cx = Context {
             config: &self.config,
             clock: &self.clock,
-            rules: self.rules,
+            rules: self.decisions.saga_rules(),
             shutdown: &self.shutdown,
             decisions: &self.decisions,
             coordinator: self.role.coordinator(),
@@ -349,6 +352,7 @@ impl Owner {
         self.answer_questions();
         self.on_sagas_tick();
         self.park_some();
+        self.purge_erased();
         let (parts, cx) = &mut self.parts();
         parts
             .restores

@@ -90,6 +90,9 @@ impl Owner {
             if let Record::FeatureLevel(level) = record {
                 feature_level::check(level)?;
             }
+            if matches!(&record, Record::Saga(_, record) if record.erases()) {
+                self.erased = Some(index);
+            }
             self.apply_record(index, record)?;
         }
         Ok(())

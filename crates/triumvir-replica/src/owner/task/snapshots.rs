@@ -40,8 +40,10 @@ impl Owner {
             parking: parking.clone(),
             shelved: Some(written),
         };
+        let indexes_starts =
+            sagas.parked() + parking.len() > 0 && self.decisions.saga_rules().deploys;
         let (state, shelved) = (self.decisions.clone(), Some(shelved));
-        triumvir_storage::spawn_blocking(move || match shelf.changes(&parking) {
+        triumvir_storage::spawn_blocking(move || match shelf.changes(&parking, indexes_starts) {
             Ok(changes) => {
                 let state = encode_decisions(&state).into();
                 let _ = reply.send(NewSnapshot {
@@ -61,6 +63,15 @@ impl Owner {
         self.decisions
             .sagas_mut()
             .use_shelf(Arc::new(SagaShelf(shelf)));
+    }
+
+    /// The log still has the data of an erased saga, and would hand it to a new replica.
+    pub(super) fn purge_erased(&mut self) {
+        if let Some(log) = &self.log
+            && let Some(index) = self.erased.take()
+        {
+            log.purge_soon(index);
+        }
     }
 
     pub(super) fn park_some(&mut self) {

@@ -5,7 +5,9 @@ mod schedules;
 mod signals;
 mod workers;
 
+use std::collections::BTreeSet;
 use std::future::Future;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,14 +17,14 @@ use triumvir_protocol::sagas::{SagaName, SagaRecord};
 use triumvir_transport::Role;
 use triumvir_wire::sagas::{self, WAIT_MAX};
 use triumvir_wire::v1::sagas_client::SagasClient;
-use triumvir_wire::versions::{FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
+use triumvir_wire::versions::{DEPLOY_LEVEL, FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
 use triumvir_wire::{ApiError, Code, ids, limits, v1};
 
 use crate::api::service::Service;
 use crate::api::service::checked::check_not_ahead;
 use crate::api::service::forward::{Call, Leader};
 use crate::state::input::Input;
-use crate::state::sagas::{Action, Answer, Change, SagaCall, permit};
+use crate::state::sagas::{Action, Answer, Change, SagaCall, Search, permit};
 
 const LIST_DEFAULT: u32 = 100;
 const LIST_MAX: u32 = 1000;
@@ -71,11 +73,7 @@ impl Service {
         let audit = is_operator(&call).then(|| action(&call, format!("start saga {name}")));
         self.change(
             call,
-            Change {
-                name,
-                record,
-                audit,
-            },
+            Change::new(name, record, audit).traced(&request.traceparent),
             forward!(start, request.clone()),
         )
         .await
@@ -84,8 +82,9 @@ impl Service {
     pub(crate) async fn cancel_saga(
         &self,
         call: Call,
-        request: v1::CancelSagaRequest,
+        mut request: v1::CancelSagaRequest,
     ) -> Described {
+        draw_id(&mut request.id);
         let name = permitted(&call, &request.name)?;
         let audit = match sagas::because("a cancel", &request.because) {
             Ok(because) => Some(format!("cancel saga {name}: {because}")),
@@ -97,11 +96,7 @@ impl Service {
         );
         self.change(
             call,
-            Change {
-                name,
-                record,
-                audit,
-            },
+            Change::new(name, record, audit).once(&request.id),
             forward!(cancel, request.clone()),
         )
         .await
@@ -142,11 +137,7 @@ impl Service {
         let audit = Some(action(&call, text));
         self.change(
             call,
-            Change {
-                name,
-                record,
-                audit,
-            },
+            Change::new(name, record, audit),
             forward!(resolve, request.clone()),
         )
         .await
@@ -155,8 +146,9 @@ impl Service {
     pub(crate) async fn terminate_saga(
         &self,
         call: Call,
-        request: v1::TerminateSagaRequest,
+        mut request: v1::TerminateSagaRequest,
     ) -> Described {
+        draw_id(&mut request.id);
         let name = sagas::name(&request.name)?;
         let because = sagas::because("to terminate a saga", &request.because)?;
         self.await_level(PLAN_LEVEL, "terminations").await?;
@@ -164,14 +156,31 @@ impl Service {
         let record = SagaRecord::Terminate(name.clone(), because);
         self.change(
             call,
-            Change {
-                name,
-                record,
-                audit,
-            },
+            Change::new(name, record, audit).once(&request.id),
             forward!(terminate, request.clone()),
         )
         .await
+    }
+
+    pub(crate) async fn move_saga(&self, call: Call, request: v1::MoveSagaRequest) -> Described {
+        let name = sagas::name(&request.name)?;
+        let because = sagas::because("to move a saga", &request.because)?;
+        self.await_level(DEPLOY_LEVEL, "moves").await?;
+        let audit = action(&call, format!("move saga {name}: {because}"));
+        let change = Change::new(name.clone(), SagaRecord::Move(name), Some(audit));
+        self.change(call, change, forward!(r#move, request.clone()))
+            .await
+    }
+
+    pub(crate) async fn erase_saga(&self, call: Call, request: v1::EraseSagaRequest) -> Described {
+        let name = sagas::name(&request.name)?;
+        let because = sagas::because("to erase a saga", &request.because)?;
+        self.await_level(DEPLOY_LEVEL, "erasures").await?;
+        // The key may be the very data that is to go.
+        let audit = action(&call, format!("erase saga {}/…: {because}", name.kind()));
+        let change = Change::new(name.clone(), SagaRecord::Erase(name), Some(audit));
+        self.change(call, change, forward!(erase, request.clone()))
+            .await
     }
 
     pub(crate) async fn saga_plans(
@@ -230,6 +239,28 @@ impl Service {
         call: Call,
         request: v1::ListSagasRequest,
     ) -> Result<v1::ListSagasResponse, ApiError> {
+        let is_client = call
+            .origin
+            .identity()
+            .is_some_and(|one| one.role() == Role::Client);
+        if is_client {
+            if request.kind.is_empty() {
+                return Err(ApiError::new(
+                    Code::NotPermitted,
+                    "a client lists only the sagas of one kind: name it",
+                ));
+            }
+            permit(&call.origin, "saga", &request.kind)?;
+        }
+        if request.newest && !request.after.is_empty() && request.after_millis == 0 {
+            return Err(ApiError::new(
+                Code::Malformed,
+                "with `newest`, `after` needs `after_millis`",
+            ));
+        }
+        if is_client || request.newest || !request.prefix.is_empty() {
+            self.await_level(DEPLOY_LEVEL, "searches").await?;
+        }
         let local = || self.list_here(request.clone());
         let forward = forward!(list, request.clone());
         let remote = |leader| async {
@@ -241,7 +272,11 @@ impl Service {
                 answer => answer,
             }
         };
-        call.at_leader(&self.shared, local, remote).await
+        let mut found = call.at_leader(&self.shared, local, remote).await?;
+        found
+            .kinds
+            .retain(|kind| !is_client || kind.name == request.kind);
+        Ok(found)
     }
 
     /// A search through many sagas asks the owner several times.
@@ -249,29 +284,24 @@ impl Service {
         &self,
         mut request: v1::ListSagasRequest,
     ) -> Option<Result<v1::ListSagasResponse, ApiError>> {
-        let limit = match request.limit {
+        request.limit = match request.limit {
             0 => LIST_DEFAULT,
             limit => limit.min(LIST_MAX),
         };
-        let mut found = Vec::new();
+        let after = if request.newest { "" } else { &request.after };
+        let mut search = Search {
+            searched: SagaName(after.into()),
+            found: BTreeSet::new(),
+            request,
+        };
         loop {
-            request.limit = limit - found.len() as u32;
-            let (mut response, last) = match self
-                .ask_sagas(|reply| SagaCall::List(request.clone(), reply))
+            match self
+                .ask_sagas(|reply| SagaCall::List(search, reply))
                 .await?
             {
-                Ok(answer) => answer,
+                Ok(ControlFlow::Continue(rest)) => search = rest,
+                Ok(ControlFlow::Break(page)) => return Some(Ok(page)),
                 Err(failure) => return Some(Err(failure)),
-            };
-            found.append(&mut response.sagas);
-            match last {
-                Some(last) => request.after = last.to_string(),
-                None => {
-                    return Some(Ok(v1::ListSagasResponse {
-                        sagas: found,
-                        ..response
-                    }));
-                }
             }
         }
     }
@@ -334,4 +364,11 @@ pub(super) fn end_of_wait(call: &Call, wait_millis: u64) -> Instant {
 
 pub(super) fn millis_until(until: Instant) -> u64 {
     until.saturating_duration_since(Instant::now()).as_millis() as u64
+}
+
+/// A replica may send a request to the leader more than once.
+fn draw_id(id: &mut String) {
+    if id.is_empty() {
+        *id = rand::random::<u128>().to_string();
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tonic::{Response, Status};
 use triumvir_protocol::sagas::{SagaRecord, Schedule};
-use triumvir_wire::versions::FLOW_LEVEL;
+use triumvir_wire::versions::{DEPLOY_LEVEL, FLOW_LEVEL};
 use triumvir_wire::{ApiError, Code, sagas, v1};
 
 use super::{action, forward, is_operator};
@@ -13,6 +13,9 @@ use crate::api::service::Service;
 use crate::api::service::forward::{Call, Leader};
 use crate::state::sagas::{Change, SagaCall, permit};
 use crate::time::cron::Times;
+
+/// The leader looks at schedules four times a second, so a shorter limit would leave out times that are not late.
+const CATCH_UP_MIN: u64 = 1000;
 
 type Listed = Result<v1::SagaSchedulesResponse, ApiError>;
 
@@ -24,11 +27,29 @@ impl Service {
             .unwrap_or("UTC");
         let times = Times::new(request.cron.trim(), zone).map_err(malformed)?;
         let next = times.after(self.shared.clock.saga_millis());
+        let Schedule {
+            overlap, catch_up, ..
+        } = request.clone().into();
+        if overlap.is_none() && request.overlap != 0 {
+            return Err(malformed("`overlap` is allow, skip or wait".into()));
+        }
+        if catch_up.is_some_and(|time| time < CATCH_UP_MIN) {
+            return Err(malformed(
+                "the limit on catching up is a second at least".into(),
+            ));
+        }
+        if overlap.is_some() || catch_up.is_some() {
+            self.await_level(DEPLOY_LEVEL, "the policies of schedules")
+                .await?;
+        }
         let schedule = Schedule {
             cron: request.cron.trim().into(),
             zone: zone.into(),
             input: sagas::value("input", &request.input)?,
             next: Some(next.ok_or_else(|| malformed("`cron` has no time that will come".into()))?),
+            overlap,
+            catch_up,
+            ..Schedule::default()
         };
         let (kind, change) = changed(&call, &request.name, Some(schedule))?;
         self.ask_schedules(
@@ -51,6 +72,26 @@ impl Service {
             kind,
             Some(change),
             forward!(unschedule, request.clone()),
+        )
+        .await
+    }
+
+    pub(crate) async fn set_pause(&self, call: Call, request: v1::PauseScheduleRequest) -> Listed {
+        let name = sagas::schedule_name(&request.name)?;
+        self.await_level(DEPLOY_LEVEL, "pauses").await?;
+        let verb = if request.paused { "pause" } else { "resume" };
+        let audit =
+            is_operator(&call).then(|| action(&call, format!("{verb} the schedule {name}")));
+        let (kind, record) = (
+            name.kind().into(),
+            SagaRecord::Pause(name.clone(), request.paused),
+        );
+        let change = Some(Change::new(name, record, audit));
+        self.ask_schedules(
+            call,
+            kind,
+            change,
+            forward!(pause_schedule, request.clone()),
         )
         .await
     }
@@ -99,12 +140,5 @@ fn changed(call: &Call, name: &str, new: Option<Schedule>) -> Result<(Arc<str>, 
     };
     let audit = is_operator(call).then(|| action(call, text));
     let record = SagaRecord::Schedule(name.clone(), new);
-    Ok((
-        name.kind().into(),
-        Change {
-            name,
-            record,
-            audit,
-        },
-    ))
+    Ok((name.kind().into(), Change::new(name, record, audit)))
 }

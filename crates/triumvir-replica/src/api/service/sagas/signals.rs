@@ -5,7 +5,7 @@ use triumvir_protocol::sagas::{Binding, SagaRecord, Signal};
 use triumvir_wire::versions::FLOW_LEVEL;
 use triumvir_wire::{ApiError, ids, sagas, v1};
 
-use super::{Described, action, forward, is_operator, permitted};
+use super::{Described, action, draw_id, forward, is_operator, permitted};
 use crate::api::service::Service;
 use crate::api::service::checked::check_not_ahead;
 use crate::api::service::forward::{Call, Leader};
@@ -91,17 +91,7 @@ impl Service {
             signal,
             start: start.transpose()?,
         };
-        Ok(Change {
-            name,
-            record,
-            audit,
-        })
-    }
-}
-
-/// A replica may send a request to the leader more than once.
-fn draw_id(id: &mut String) {
-    if id.is_empty() {
-        *id = rand::random::<u128>().to_string();
+        let trace = request.start.as_ref().map_or("", |_| &request.traceparent);
+        Ok(Change::new(name, record, audit).traced(trace))
     }
 }

@@ -92,7 +92,8 @@ impl Sagas {
         if fails {
             tell_databases(cx, notices, txn);
         }
-        self.workers.expect_next_step(cx, txn, Some(&then));
+        self.workers
+            .expect_next_step(cx, &self.plans, txn, Some(&then));
         self.propose(cx, record(then), Proposed::Result(call, checked));
         None
     }

@@ -5,17 +5,21 @@ mod admission;
 mod clock;
 mod ends;
 mod leases;
+mod offers;
 mod plans;
+mod quarantine;
 mod readers;
 mod refusals;
 mod schedules;
+mod search;
 mod throttle;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind};
+use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind, Tags};
 use triumvir_protocol::{AbortCause, Record, TxnId};
 use triumvir_wire::versions::PLAN_LEVEL;
 use triumvir_wire::{ApiError, sagas, v1};
@@ -48,6 +52,8 @@ pub(crate) struct Sagas {
     ticking: usize,
     /// The schedules that fire there.
     firing: BTreeSet<SagaName>,
+    /// The next round notes what the limits hold back. At the tick itself, a rate may just have room again.
+    has_ticked: bool,
     workers: Workers,
     plans: Plans,
     leases: Leases,
@@ -89,9 +95,12 @@ impl Sagas {
             SagaCall::Describe(name, until, reply) => {
                 self.readers.on_call(cx, &self.plans, name, until, reply)
             }
-            SagaCall::List(request, reply) => {
-                drop(reply.send(Ok(readers::list(cx, &self.plans, &request, self.kinds(cx)))));
-            }
+            SagaCall::List(mut list, reply) => drop(reply.send(Ok(
+                match search::go_on(cx, &self.plans, &mut list) {
+                    true => ControlFlow::Break(search::page(cx, &self.plans, list, self.kinds(cx))),
+                    false => ControlFlow::Continue(list),
+                },
+            ))),
             SagaCall::Plans(kind, forget, reply) => self.on_plans(cx, &kind, forget, reply),
             SagaCall::Schedules(kind, None, reply) => {
                 drop(reply.send(Ok(schedules::list(cx, &kind))))
@@ -133,6 +142,7 @@ impl Sagas {
     pub(crate) fn kinds(&self, cx: &Context<'_>) -> Vec<v1::SagaKind> {
         let (table, now) = (cx.decisions.sagas(), cx.clock.saga_millis());
         let kinds = table.kinds().iter().map(|(name, kind)| v1::SagaKind {
+            unserved: self.plans.count_unserved(cx, name),
             blocked: self.plans.blocked(cx, name).unwrap_or_default(),
             ..sagas::kind(table, name, kind, now)
         });
@@ -147,6 +157,7 @@ impl Sagas {
             name,
             record,
             audit,
+            tags,
         }: Change,
         txn: Option<TxnId>,
         reply: Answer<v1::SagaDescription>,
@@ -159,6 +170,10 @@ impl Sagas {
         if let (SagaRecord::Terminate(..), Some(attempt)) = (&record, out) {
             tell_databases(cx, notices, attempt.binding.txn);
         }
+        let record = match cx.rules.deploys && tags != Tags::default() {
+            true => SagaRecord::Tagged(tags, record.into()),
+            false => record,
+        };
         let record = audited(cx, record, audit);
         self.propose(cx, record, Proposed::Change(name, txn, reply));
     }
@@ -172,7 +187,7 @@ impl Sagas {
     ) {
         let mut gone = self.plans.gone(cx, kind);
         let Some(last) = gone.pop().filter(|_| forget.is_some()) else {
-            return drop(reply.send(Ok(self.plans.list(cx, kind))));
+            return drop(reply.send(Ok(self.list_plans(cx, kind))));
         };
         let withdraw = |(kind, plan)| SagaRecord::Withdraw(kind, plan);
         for key in gone {
@@ -180,6 +195,11 @@ impl Sagas {
         }
         let record = audited(cx, withdraw(last.clone()), forget);
         self.propose_plan(cx, last, record, Some(reply));
+    }
+
+    fn list_plans(&self, cx: &Context<'_>, kind: &str) -> v1::SagaPlansResponse {
+        self.plans
+            .list(cx, kind, |kind, plan| self.workers.names(cx, kind, plan))
     }
 
     fn propose_plan(
@@ -248,7 +268,7 @@ impl Sagas {
             Some(Proposed::Plan(key, reply)) => {
                 self.plans.changing.remove(&key);
                 if let Some(reply) = reply {
-                    let _ = reply.send(Ok(self.plans.list(cx, &key.0)));
+                    let _ = reply.send(Ok(self.list_plans(cx, &key.0)));
                 }
             }
             Some(Proposed::Result(call, checked)) => answer_result(cx, *call, checked),
@@ -293,7 +313,7 @@ impl Sagas {
 
     /// See [`Workers::expect_next_step`].
     pub(crate) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
-        self.workers.expect_next_step(cx, txn, None);
+        self.workers.expect_next_step(cx, &self.plans, txn, None);
     }
 
     /// Puts the time into the log. Call this before proposing a record without a time that may move a saga.
@@ -307,15 +327,21 @@ impl Sagas {
         self.readers.answer_ended(cx, &self.plans);
         self.move_clock(cx);
         if may_move && !cx.shutdown.is_draining() {
-            for (record, assigned) in self.workers.assign(cx) {
+            for (record, assigned) in self.workers.assign(cx, &self.plans) {
                 self.propose(cx, record, Proposed::Claim(assigned));
             }
             let (sagas, now) = (cx.decisions.sagas(), cx.clock.saga_millis());
             // Old sagas are forgotten in batches, a minute late.
-            let is_due = sagas.has_due(now) || sagas.has_expired(now.saturating_sub(60_000));
+            let late = now.saturating_sub(60_000);
+            let is_due = sagas.has_due(now)
+                || sagas.has_expired(late)
+                || cx.rules.deploys && sagas.has_expired_whole(late);
             if is_due && self.ticking == 0 {
                 self.tick(cx);
             }
+        }
+        if std::mem::take(&mut self.has_ticked) {
+            self.plans.throttled = self.workers.throttled(cx, &self.plans);
         }
         self.workers.end_round(cx);
     }
@@ -329,6 +355,7 @@ impl Sagas {
     ) {
         self.readers.sweep(cx, &self.plans);
         self.workers.sweep(cx);
+        self.has_ticked = true;
         let Some(coordinator) = cx.coordinator.filter(|_| may_move) else {
             return;
         };

@@ -5,17 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Declared, Plan, Saga, SagaName, SagaRecord, Step, StepKind};
+use triumvir_protocol::sagas::{Declared, Need, Plan, SagaRecord, Step, StepKind, Task};
 use triumvir_wire::sagas::{Worker, objection};
 use triumvir_wire::{ApiError, Code, v1};
 
-use super::has_plan_level;
+use super::{has_plan_level, offers};
 use crate::owner::context::Context;
 
 /// A plan whose workers have been silent for so long has none.
 const GONE: Duration = Duration::from_secs(2);
 /// How long such a plan still counts if it has run beside another one: its workers may only be restarting.
 const RESTARTS: Duration = Duration::from_secs(30);
+/// The same from feature level 12 on, where no saga can mix the two. New sagas wait so long for a canary that is withdrawn.
+const WITHDRAWN: Duration = Duration::from_secs(5);
 /// How long it counts if it is in the way of no other.
 const UNUSED: Duration = Duration::from_secs(24 * 3600);
 /// How many plans may be declared, of all kinds.
@@ -31,6 +33,8 @@ pub(super) struct Plans {
     seen: BTreeMap<Key, Seen>,
     /// Those about which a record is proposed.
     pub(super) changing: BTreeSet<Key>,
+    /// The kinds and tasks that a limit held back at the last tick.
+    pub(super) throttled: BTreeSet<(Arc<str>, Option<Task>)>,
 }
 
 /// What this leader has seen of the workers with one plan.
@@ -95,6 +99,11 @@ impl Plans {
         alive.map(|at| at.elapsed()).unwrap_or_default()
     }
 
+    /// A new leader has not heard from all workers yet.
+    pub(super) fn may_run(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> bool {
+        self.silence(kind, plan) < GONE
+    }
+
     fn runs(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> bool {
         self.seen(kind, plan)
             .is_some_and(|seen| seen.alive.elapsed() < GONE)
@@ -128,13 +137,14 @@ impl Plans {
         let calm = kinds.filter(|(kind, _)| changing.iter().all(|key| key.0 != **kind));
         let due = calm.filter_map(|(kind, declared)| {
             let mut plans = declared.0.keys();
-            plans.find_map(|plan| self.review(kind, declared, plan))
+            plans.find_map(|plan| self.review(cx.rules.deploys, kind, declared, plan))
         });
         due.collect()
     }
 
     fn review(
         &self,
+        deploys: bool,
         kind: &Arc<str>,
         declared: &Declared,
         plan: &Arc<Plan>,
@@ -143,26 +153,35 @@ impl Plans {
         let others = || declared.0.keys().filter(|other| *other != plan);
         let met = || others().filter(|other| self.have_met(kind, plan, other));
         let lasts = plan.version > 0 || declared.0[plan];
-        if !lasts && met().any(|other| other.version == 0 && are_apart(plan, other)) {
+        let is_service = |other: &Arc<Plan>| {
+            [plan.version, other.version] == [0, 0]
+                && are_apart(plan, other)
+                && !(deploys && have_same_kinds(plan, other))
+        };
+        if !lasts && met().any(is_service) {
             return Some(declare(key, true));
         }
         let running = || others().filter(|other| self.runs(kind, other));
         let is_current = !declared.is_outdated(plan);
         let replaces = |new: &Arc<Plan>| {
-            new.version == plan.version
-                && !new.is_of_other_service(plan)
-                && declared.skipped(new, plan).is_none()
+            let has_all = new.version == plan.version && declared.skipped(new, plan).is_none();
+            !new.is_of_other_service(plan)
+                && (has_all || deploys && !new.steps.is_empty() && !is_service(new))
         };
-        let is_needed =
-            is_current && !running().any(replaces) || self.keeps_retired(kind, declared, plan);
+        let is_rolled_back =
+            || is_current && running().any(|old| old.version < plan.version && replaces(old));
+        let is_needed = is_current && !running().any(replaces)
+            || self.keeps_retired(kind, declared, plan) && !(deploys && is_rolled_back());
         let patience = if lasts && is_needed {
             return None;
         } else if running().next().is_none() {
             UNUSED
-        } else if self.seen(kind, plan).is_none() || met().next().is_some() {
-            RESTARTS
-        } else {
+        } else if self.seen(kind, plan).is_some() && met().next().is_none() {
             GONE
+        } else if deploys && running().any(|other| !are_apart(plan, other)) {
+            WITHDRAWN
+        } else {
+            RESTARTS
         };
         if self.silence(kind, plan) < patience {
             return None;
@@ -198,21 +217,35 @@ impl Plans {
         })
     }
 
-    /// Whether the step of this saga is due, and no worker that runs has it.
-    pub(super) fn is_unserved(&self, cx: &Context<'_>, name: &SagaName, saga: &Saga) -> bool {
-        let Some(Some(task)) = saga.need().filter(|_| has_plan_level(cx)) else {
-            return false;
-        };
-        let has_it = |step: &Step| {
-            step.kind != StepKind::Elsewhere
-                && [step.kind, StepKind::Elsewhere].contains(&task.kind)
-                && (step.undo || !task.undo)
-        };
-        let kind: Arc<str> = name.kind().into();
-        let mut plans = cx.decisions.sagas().declared_for(&kind).0.keys();
-        !plans.any(|plan| {
-            plan.step(&task.step).is_some_and(has_it) && self.silence(&kind, plan) < GONE
-        })
+    /// Whether some plan that may have workers passes `test`.
+    pub(super) fn any(
+        &self,
+        cx: &Context<'_>,
+        kind: &Arc<str>,
+        test: impl Fn(&Plan) -> bool,
+    ) -> bool {
+        let mut plans = cx.decisions.sagas().declared_for(kind).0.keys();
+        plans.any(|plan| test(plan) && self.may_run(kind, plan))
+    }
+
+    /// Whether no worker that runs can serve the sagas with this need.
+    pub(super) fn is_unserved(&self, cx: &Context<'_>, kind: &Arc<str>, need: &Need) -> bool {
+        need.task.is_some()
+            && has_plan_level(cx)
+            && !self.any(cx, kind, |plan| offers::fit(cx, kind, plan, need).is_some())
+    }
+
+    /// How many sagas of `kind` are unserved although some of its workers run.
+    pub(super) fn count_unserved(&self, cx: &Context<'_>, kind: &Arc<str>) -> u64 {
+        let sagas = cx
+            .decisions
+            .sagas()
+            .kinds()
+            .get(kind)
+            .filter(|_| self.running(cx, kind).next().is_some());
+        let queues = sagas.into_iter().flat_map(|sagas| &sagas.queues);
+        let unserved = queues.filter(|(need, _)| self.is_unserved(cx, kind, need));
+        unserved.map(|(_, queue)| queue.len() as u64).sum()
     }
 
     /// The declared plans of `kind` whose workers are gone.
@@ -237,7 +270,12 @@ impl Plans {
     }
 
     /// The declared plans of `kind`, or of all kinds.
-    pub(super) fn list(&self, cx: &Context<'_>, kind: &str) -> v1::SagaPlansResponse {
+    pub(super) fn list(
+        &self,
+        cx: &Context<'_>,
+        kind: &str,
+        names: impl Fn(&str, &Plan) -> Vec<String> + Copy,
+    ) -> v1::SagaPlansResponse {
         let all = cx.decisions.sagas().declared().iter();
         let kinds = all.filter(|(own, _)| kind.is_empty() || ***own == *kind);
         let plans = kinds.flat_map(|(kind, declared)| {
@@ -245,6 +283,7 @@ impl Plans {
                 kind: kind.to_string(),
                 plan: Some((&**plan).into()),
                 objection: why_not(cx, kind, plan).unwrap_or_default(),
+                workers: names(kind, plan),
                 running: self.runs(kind, plan),
                 worker: self
                     .seen(kind, plan)
@@ -275,4 +314,10 @@ fn are_apart(one: &Plan, other: &Plan) -> bool {
         !plan.steps.is_empty() && plan.steps.iter().all(|step| to.step(&step.name).is_none())
     };
     is_foreign(one, other) && is_foreign(other, one)
+}
+
+/// Whether one plan can be the other with new names.
+fn have_same_kinds(one: &Plan, other: &Plan) -> bool {
+    let kind = |step: &Step| (step.kind, step.undo);
+    one.steps.iter().map(kind).eq(other.steps.iter().map(kind))
 }

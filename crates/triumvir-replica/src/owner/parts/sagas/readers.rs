@@ -1,18 +1,15 @@
-//! Describes and lists sagas, and keeps the callers that wait for a saga's end.
+//! Describes sagas, and keeps the callers that wait for a saga's end.
 
 use std::collections::BTreeMap;
 
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Refusal, Saga, SagaName, Step};
+use triumvir_protocol::sagas::{Refusal, Saga, SagaName};
 use triumvir_wire::{ApiError, Code, sagas, v1};
 
 use super::plans::Plans;
-use super::{WAITERS_MAX, refusals};
+use super::{WAITERS_MAX, offers, refusals};
 use crate::owner::context::Context;
 use crate::state::sagas::Answer;
-
-/// How many sagas a list looks at before other work has its turn.
-const SEARCHED_MAX: usize = 4000;
 
 #[derive(Default)]
 pub(super) struct Readers {
@@ -85,71 +82,28 @@ pub(super) fn describe(
     name: &SagaName,
 ) -> Result<v1::SagaDescription, ApiError> {
     let table = cx.decisions.sagas();
-    let whole = table.find(name).map(|saga| v1::SagaDescription {
-        unserved: plans.is_unserved(cx, name, &saga),
-        ..sagas::description(name, &saga)
-    });
+    let whole = table
+        .find(name)
+        .map(|saga| explained(cx, plans, (name, &saga), sagas::description(name, &saga)));
     let found = whole.or_else(|| Some(sagas::buried(name, table.tombstone(name)?)));
     found.ok_or_else(|| refusals::failure(name, Refusal::Unknown))
 }
 
-pub(super) fn list(
+/// Adds to `description` why the saga has no worker.
+pub(super) fn explained(
     cx: &Context<'_>,
     plans: &Plans,
-    request: &v1::ListSagasRequest,
-    kinds: Vec<v1::SagaKind>,
-) -> (v1::ListSagasResponse, Option<SagaName>) {
-    let table = cx.decisions.sagas();
-    let prefix = if request.kind.is_empty() {
-        String::new()
-    } else {
-        format!("{}/", request.kind)
-    };
-    let after = SagaName(request.after.as_str().max(&prefix).into());
-    // A saga in trouble is never on disk.
-    let named = table.after(
-        after,
-        !request.stuck && !request.failing && !request.unserved,
-    );
-    let mut named = named
-        .take_while(|(name, _)| name.0.starts_with(&prefix))
-        .enumerate();
-    let mut response = v1::ListSagasResponse {
-        kinds,
-        open_max: cx.config.sagas_max as u64,
-        ..v1::ListSagasResponse::default()
-    };
-    while let Some((number, (name, saga))) = named.next().filter(|_| !response.more) {
-        match is_selected(cx, plans, request, &name, &saga) {
-            true if response.sagas.len() == request.limit as usize => response.more = true,
-            true => response.sagas.push(v1::SagaDescription {
-                unserved: plans.is_unserved(cx, &name, &saga),
-                ..sagas::summary(&name, &saga)
-            }),
-            false => {}
-        }
-        if number >= SEARCHED_MAX && !response.more {
-            return (response, Some(name));
-        }
+    (name, saga): (&SagaName, &Saga),
+    mut description: v1::SagaDescription,
+) -> v1::SagaDescription {
+    description.chooses = cx.decisions.sagas().trails_for(name.kind()).chooses(saga);
+    if let Some(need) = saga.whole_need() {
+        let kind = name.kind().into();
+        description.unserved = plans.is_unserved(cx, &kind, &need);
+        description.other_plan =
+            description.unserved && plans.any(cx, &kind, |plan| offers::has_code(plan, &need));
+        description.throttled =
+            !description.unserved && plans.throttled.contains(&(kind, need.task));
     }
-    (response, None)
-}
-
-fn is_selected(
-    cx: &Context<'_>,
-    plans: &Plans,
-    request: &v1::ListSagasRequest,
-    name: &SagaName,
-    saga: &Saga,
-) -> bool {
-    let is_troubled = request.stuck && saga.stuck.is_some()
-        || request.failing && saga.step.failures > 0
-        || request.unserved && plans.is_unserved(cx, name, saga);
-    let has_undo = |step: &Step| {
-        let declared = cx.decisions.sagas().declared_for(name.kind());
-        step.undo || declared.compensated(cx.rules, step).is_some()
-    };
-    (request.ended || saga.ended.is_none())
-        && (is_troubled || !request.stuck && !request.failing && !request.unserved)
-        && (request.step.is_empty() || saga.may_need(&request.step, has_undo))
+    description
 }

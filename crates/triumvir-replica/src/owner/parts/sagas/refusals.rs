@@ -41,7 +41,8 @@ pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), ApiError> {
 }
 
 /// Refuses a new saga at a limit. `starting` more are proposed already. A start in a step has twice the room, because the
-/// sagas that fill it might otherwise never end.
+/// sagas that fill it might otherwise never end. If one kind has taken more than half of it, the others get half as much
+/// again.
 pub(super) fn check_room(
     cx: &Context<'_>,
     name: &SagaName,
@@ -50,9 +51,20 @@ pub(super) fn check_room(
 ) -> Result<(), ApiError> {
     let (sagas, max) = (cx.decisions.sagas(), cx.config.sagas_max);
     let factor = 1 + usize::from(txn.is_some_and(|txn| sagas.attempted(txn).is_some()));
-    let detail = if sagas.open() + starting >= max.saturating_mul(factor) {
+    let is_full = |used: usize, max: usize, share: fn(&Kind) -> usize| {
+        let own = || sagas.kinds().get(name.kind()).map_or(0, share);
+        let is_crowded_out = || {
+            sagas
+                .kinds()
+                .values()
+                .any(|other| share(other) > own().max(max / 2))
+        };
+        used >= max.saturating_mul(factor)
+            && (used >= max.saturating_add(max / 2) || !is_crowded_out())
+    };
+    let detail = if is_full(sagas.open() + starting, max, Kind::open) {
         format!("{max} are open, which is `sagas_max`")
-    } else if sagas.open_bytes() >= BYTES_MAX * factor {
+    } else if is_full(sagas.open_bytes(), BYTES_MAX, |kind| kind.bytes) {
         format!("their inputs and results have {} MiB", BYTES_MAX >> 20)
     } else {
         return check_kinds(cx, &[name.kind()].into(), factor);
@@ -84,7 +96,7 @@ pub(super) fn check_kinds(
 /// The error for a record about `what` that was refused.
 pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> ApiError {
     let code = match refusal {
-        Refusal::Unknown => Code::UnknownSaga,
+        Refusal::Unknown | Refusal::UnknownSchedule => Code::UnknownSaga,
         // The service retries the call.
         Refusal::Undecided => Code::SagaUnanswered,
         Refusal::TooLarge => Code::RequestTooLarge,

@@ -1,15 +1,17 @@
 //! The workers that wait for an attempt, and which saga each gets.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Claimant, Offer, SagaName, SagaRecord, StepKind, Task, Then};
+use triumvir_protocol::sagas::{Claimant, Need, Plan, SagaName, SagaRecord, Task, Then};
 use triumvir_wire::sagas::{StepCode, TIMEOUT_DEFAULT, Worker, attempt};
 use triumvir_wire::{Code, v1};
 
-use super::plans::why_not;
+use super::offers::{Found, find};
+use super::plans::{Plans, why_not};
+use super::quarantine::Quarantine;
 use super::throttle::Throttle;
 use super::{WAITERS_MAX, has_plan_level};
 use crate::owner::context::Context;
@@ -17,6 +19,8 @@ use crate::state::sagas::WorkerCall;
 
 /// These random bits of an attempt's id are the nonce of its claim. So every leader recognises a retried claim.
 const NONCE: u128 = (1 << 62) - 1;
+/// Operators see so many workers of each plan.
+const NAMES_MAX: usize = 100;
 
 #[derive(Default)]
 pub(super) struct Workers {
@@ -28,16 +32,14 @@ pub(super) struct Workers {
     /// One of them came with no time left.
     has_impatient: bool,
     throttle: Throttle,
+    quarantine: Quarantine,
     /// What sagas will need after the records of this round. A claim after a wrong guess binds nothing.
-    expected: Vec<(SagaName, Option<Task>)>,
+    expected: Vec<(SagaName, Need)>,
     /// The same for those that follow, with their calls.
     followed: Vec<(Found, WorkerCall)>,
     /// Who has got which attempt from this leader.
     holding: BTreeMap<TxnId, Arc<Worker>>,
 }
-
-/// A saga, and what a worker has for it: the offer, and the step that the claim may get.
-type Found = (SagaName, Offer, Option<(Arc<str>, StepCode)>);
 
 /// A worker whose claim is proposed.
 pub(super) struct Assigned {
@@ -94,25 +96,31 @@ impl Workers {
 
     /// The saga that is started in this round will need a plan.
     pub(super) fn expect_start(&mut self, name: SagaName) {
-        self.expected.push((name, None));
+        self.expected.push((name, Need::default()));
     }
 
     /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
-    pub(super) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId, then: Option<&Then>) {
+    pub(super) fn expect_next_step(
+        &mut self,
+        cx: &Context<'_>,
+        plans: &Plans,
+        txn: TxnId,
+        then: Option<&Then>,
+    ) {
         let mut copies = self.following.remove(&txn).unwrap_or_default();
-        let Some((name, task)) = cx.decisions.need_after(txn, then, cx.clock.saga_millis()) else {
+        let Some((name, need)) = cx.decisions.need_after(txn, then, cx.clock.saga_millis()) else {
             return;
         };
         let found = copies
             .last()
             // Under a limit, the saga queues behind older ones.
-            .filter(|call| !call.worker.is_limited(&task))
-            .and_then(|call| offer(cx, &call.worker, &name, Some(&task)));
+            .filter(|call| need.task.iter().all(|task| !call.worker.is_limited(task)))
+            .and_then(|call| find(cx, plans, &call.worker, &name, &need));
         let Some(found) = found else {
-            return self.expected.push((name, Some(task)));
+            return self.expected.push((name, need));
         };
-        let is_claimed =
-            self.throttle.is_reserved(&name) || self.followed.iter().any(|(one, _)| one.0 == name);
+        let is_claimed = self.throttle.is_reserved(&name)
+            || self.followed.iter().any(|(one, _)| one.name == name);
         if let Some(call) = copies.pop_if(|_| !is_claimed) {
             self.followed.push((found, call));
         }
@@ -120,27 +128,84 @@ impl Workers {
     }
 
     /// The claims to propose.
-    pub(super) fn assign(&mut self, cx: &Context<'_>) -> Vec<(SagaRecord, Assigned)> {
+    pub(super) fn assign(
+        &mut self,
+        cx: &Context<'_>,
+        plans: &Plans,
+    ) -> Vec<(SagaRecord, Assigned)> {
+        self.quarantine.sweep(|txn| !cx.decisions.is_undecided(txn));
         let mut claims = Vec::new();
-        for (found, call) in self.followed.drain(..) {
+        for (found, call) in std::mem::take(&mut self.followed) {
             if is_free(cx, &self.throttle, &call.worker, &found) {
-                claims.push(claim(cx, &mut self.throttle, found, call));
+                claims.push(self.claim(cx, found, call));
             }
         }
         // The longest wait wins. In a fixed order, broken code could take every attempt from the code that replaces it.
-        let mut idle: Vec<_> = self.idle.iter_mut().collect();
-        idle.sort_by_key(|(_, calls)| calls.front().map(|call| call.since));
-        for (worker, calls) in idle {
-            while !calls.is_empty()
-                && let Some(found) = oldest(cx, worker, &self.throttle)
-                    .or_else(|| expected(cx, &self.expected, worker, &self.throttle))
-            {
-                if let Some(call) = calls.pop_front().filter(|call| !call.reply.is_closed()) {
-                    claims.push(claim(cx, &mut self.throttle, found, call));
+        let mut idle = std::mem::take(&mut self.idle);
+        let mut queues: Vec<_> = idle.values_mut().collect();
+        queues.sort_by_key(|calls| calls.front().map(|call| call.since));
+        for calls in queues {
+            let mut at = 0;
+            while let Some(call) = calls.get(at) {
+                if let Some(found) = self.next_for(cx, plans, call) {
+                    let call = calls.remove(at).filter(|call| !call.reply.is_closed());
+                    claims.extend(call.map(|call| self.claim(cx, found, call)));
+                } else if self.quarantine.restricts(&call.by.worker) {
+                    at += 1;
+                } else {
+                    break;
                 }
             }
         }
+        self.idle = idle;
         claims
+    }
+
+    /// The oldest saga that `call` may get, or else one that is about to need it.
+    fn next_for(&self, cx: &Context<'_>, plans: &Plans, call: &WorkerCall) -> Option<Found> {
+        let worker = &*call.worker;
+        let is_allowed = |found: &Found| {
+            is_free(cx, &self.throttle, worker, found)
+                && found
+                    .risk
+                    .is_none_or(|risk| self.quarantine.allows(&call.by.worker, risk))
+        };
+        let due = firsts(cx, plans, worker, &self.throttle).filter(|(.., found)| is_allowed(found));
+        due.min_by_key(|(turn, ..)| *turn)
+            .map(|(.., found)| found)
+            .or_else(|| {
+                let own = self.expected.iter().filter(|(name, _)| {
+                    *name.kind() == *worker.kind && !self.throttle.is_reserved(name)
+                });
+                own.filter_map(|(name, need)| find(cx, plans, worker, name, need))
+                    .find(is_allowed)
+            })
+    }
+
+    fn claim(
+        &mut self,
+        cx: &Context<'_>,
+        found: Found,
+        call: WorkerCall,
+    ) -> (SagaRecord, Assigned) {
+        let (name, (step, code)) = (found.name, found.code.unzip());
+        self.throttle.reserve(name.clone(), step);
+        let txn = with_nonce(cx.clock.new_txn(), call.nonce);
+        if let Some(risk) = found.risk {
+            self.quarantine.add(call.by.worker.clone(), txn, risk);
+        }
+        let record = SagaRecord::Claim {
+            name: name.clone(),
+            txn,
+            offer: found.offer,
+            timeout: code.map_or(TIMEOUT_DEFAULT, |code| code.timeout),
+            by: has_plan_level(cx).then(|| Claimant {
+                policy: code.map(|code| code.policy).unwrap_or_default(),
+                deployed: found.deployed,
+                ..call.by.clone()
+            }),
+        };
+        (record, Assigned { call, name, txn })
     }
 
     /// A claim was applied. Returns its attempt if the worker is gone, and has no lease that would lapse.
@@ -154,6 +219,7 @@ impl Workers {
         self.throttle.on_applied(&name, &call.worker.kind, step);
         let copies = call.after.and_then(|after| self.following.remove(&after));
         let Some(saga) = saga else {
+            self.quarantine.sweep(|own| own == txn);
             // The saga has only got its plan, or something else has moved it.
             if call.after.is_none() {
                 self.wait(call);
@@ -206,6 +272,42 @@ impl Workers {
         self.idle.values().filter_map(VecDeque::back)
     }
 
+    /// The kinds and tasks for which a worker is free, and a limit is not.
+    pub(super) fn throttled(
+        &self,
+        cx: &Context<'_>,
+        plans: &Plans,
+    ) -> BTreeSet<(Arc<str>, Option<Task>)> {
+        let all = self.idle.keys().flat_map(|worker| {
+            let held = firsts(cx, plans, worker, &self.throttle)
+                .filter(|(.., found)| !is_free(cx, &self.throttle, worker, found));
+            held.map(|(_, need, _)| (worker.kind.clone(), need.task.clone()))
+        });
+        all.collect()
+    }
+
+    /// The names of those with this plan that wait for an attempt, or have one.
+    pub(super) fn names(&self, cx: &Context<'_>, kind: &str, plan: &Plan) -> Vec<String> {
+        let has_it = |worker: &Worker| *worker.kind == *kind && *worker.plan == *plan;
+        let idle = self
+            .idle
+            .iter()
+            .filter(|(worker, _)| has_it(worker))
+            .flat_map(|(_, calls)| calls);
+        let busy = self.holding.iter().filter(|(_, worker)| has_it(worker));
+        let busy = busy.filter_map(|(txn, _)| cx.decisions.sagas().attempted(*txn)?.worker());
+        let names: BTreeSet<_> = idle
+            .map(|call| &call.by.worker)
+            .chain(busy)
+            .filter(|name| !name.is_empty())
+            .collect();
+        names
+            .into_iter()
+            .take(NAMES_MAX)
+            .map(ToString::to_string)
+            .collect()
+    }
+
     /// The code of those that have an attempt.
     pub(super) fn busy(&self) -> impl Iterator<Item = &Arc<Worker>> {
         self.holding.values()
@@ -221,32 +323,10 @@ fn is_free(
     cx: &Context<'_>,
     throttle: &Throttle,
     worker: &Worker,
-    (name, _, code): &Found,
+    Found { name, code, .. }: &Found,
 ) -> bool {
     let is_allowed = |(step, code): &(_, StepCode)| throttle.allows(cx, worker, step, code.limit);
     !throttle.is_reserved(name) && code.as_ref().is_none_or(is_allowed)
-}
-
-fn claim(
-    cx: &Context<'_>,
-    throttle: &mut Throttle,
-    (name, offer, code): Found,
-    call: WorkerCall,
-) -> (SagaRecord, Assigned) {
-    let (step, code) = code.unzip();
-    throttle.reserve(name.clone(), step);
-    let txn = with_nonce(cx.clock.new_txn(), call.nonce);
-    let record = SagaRecord::Claim {
-        name: name.clone(),
-        txn,
-        offer,
-        timeout: code.map_or(TIMEOUT_DEFAULT, |code| code.timeout),
-        by: has_plan_level(cx).then(|| Claimant {
-            policy: code.map(|code| code.policy).unwrap_or_default(),
-            ..call.by.clone()
-        }),
-    };
-    (record, Assigned { call, name, txn })
 }
 
 /// Answers with the attempt of the saga `name`, or with none. Returns whether the worker still waits.
@@ -269,51 +349,18 @@ fn answer(cx: &Context<'_>, call: WorkerCall, name: Option<&SagaName>) -> bool {
     call.reply.send(Ok(response)).is_ok()
 }
 
-/// The oldest saga that needs what `worker` has.
-fn oldest(cx: &Context<'_>, worker: &Worker, throttle: &Throttle) -> Option<Found> {
-    let queues = &cx.decisions.sagas().kinds().get(&worker.kind)?.queues;
-    let firsts = queues.iter().filter_map(|(need, queue)| {
-        let first = queue.iter().find(|(_, name)| !throttle.is_reserved(name))?;
-        let found = offer(cx, worker, &first.1, need.as_ref())?;
-        is_free(cx, throttle, worker, &found).then_some((first, found))
-    });
-    firsts
-        .min_by_key(|(first, _)| *first)
-        .map(|(_, found)| found)
-}
-
-/// Like [`oldest`], among the sagas that are about to need something.
-fn expected(
-    cx: &Context<'_>,
-    all: &[(SagaName, Option<Task>)],
-    worker: &Worker,
-    throttle: &Throttle,
-) -> Option<Found> {
-    let own = all.iter().filter(|(name, _)| *name.kind() == *worker.kind);
-    let mut found = own.filter_map(|(name, need)| offer(cx, worker, name, need.as_ref()));
-    found.find(|found| is_free(cx, throttle, worker, found))
-}
-
-/// What `worker` has for a saga that needs this code, or a plan.
-fn offer(cx: &Context<'_>, worker: &Worker, name: &SagaName, need: Option<&Task>) -> Option<Found> {
-    let plan = &worker.plan;
-    let code = |task: &Task| Some((task.step.clone(), *worker.tasks.get(task)?));
-    let (offer, code) = match need {
-        Some(task) if task.kind == StepKind::Elsewhere => {
-            let step = plan
-                .step(&task.step)
-                .filter(|step| step.kind != task.kind)?;
-            (Offer::Step(step.clone()), code(&step.task(false)))
-        }
-        Some(task) => (Offer::Task(task.clone()), Some(code(task)?)),
-        None => {
-            let declared = cx.decisions.sagas().declared_for(&worker.kind);
-            if plan.steps.is_empty() || declared.objection(cx.rules, plan).is_some() {
-                return None;
-            }
-            let first = plan.steps.iter().find_map(|step| code(&step.task(false)));
-            (Offer::Plan(plan.clone()), first)
-        }
-    };
-    Some((name.clone(), offer, code))
+/// What `worker` has for the first saga of each queue, with that saga's turn and need.
+fn firsts<'a>(
+    cx: &'a Context<'_>,
+    plans: &'a Plans,
+    worker: &'a Worker,
+    throttle: &'a Throttle,
+) -> impl Iterator<Item = (&'a (u64, SagaName), &'a Need, Found)> {
+    let kind = cx.decisions.sagas().kinds().get(&worker.kind);
+    kind.into_iter()
+        .flat_map(|kind| &kind.queues)
+        .filter_map(move |(need, queue)| {
+            let first = queue.iter().find(|(_, name)| !throttle.is_reserved(name))?;
+            Some((first, need, find(cx, plans, worker, &first.1, need)?))
+        })
 }
