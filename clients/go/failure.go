@@ -16,9 +16,11 @@ type futile struct{ error }
 
 func (f futile) Unwrap() error { return f.error }
 
-// tookEffect is the failure of a call that has returned, or of a local step that has committed, whose result the
-// cluster cannot take.
+// tookEffect is the failure of a call, or of a local step that has committed, whose result or choice the cluster
+// cannot take.
 type tookEffect struct{ error }
+
+func (t tookEffect) Unwrap() error { return t.error }
 
 // abortFields returns the fields of an abort that say what the failure of an attempt means for its saga. It returns none
 // for other transactions.
@@ -28,7 +30,7 @@ func (t *Transaction) abortFields(err error) (_ fields, isStuck bool) {
 		return nil, false
 	}
 	t.mu.Lock()
-	leak := t.leak
+	leak := cmp.Or(t.leak, t.localLeak())
 	t.mu.Unlock()
 	how := "error"
 	isHandedBack, unsent, isCancelled := r.Interruption()

@@ -91,6 +91,9 @@ func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, e
 	if err = r.workLocal(ctx); err == nil {
 		return r.commitLocal(ctx, store, marker)
 	}
+	if t.localLeak() != nil {
+		return nil, err
+	}
 	if t.refuses(err) && local.RefusalUndoes {
 		marker.IsRefusal, marker.Value = true, worker.Summary(err)
 		if err = store.Write(ctx, marker); err == nil {
@@ -98,6 +101,14 @@ func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, e
 		}
 	}
 	return store.readAfter(ctx, marker, err)
+}
+
+// localLeak returns why a local step may have committed work without its marker. The transaction is no longer open.
+func (t *Transaction) localLeak() error {
+	if shared := t.branches[t.localAt]; shared != nil {
+		return shared.LostGuard()
+	}
+	return nil
 }
 
 // readAfter returns the marker that the table has in the place of this one, or else err.
@@ -138,6 +149,9 @@ func (r *stepRun) commitLocal(ctx context.Context, store *store, marker *branch.
 		return marker, nil
 	}
 	t.closeBranches(ctx) // The pool may have no other connection.
+	if t.localLeak() != nil {
+		return nil, err
+	}
 	found, failure := store.readAfter(ctx, marker, err)
 	// The time tells the attempts apart.
 	if found != nil && found.AtMillis == marker.AtMillis && found.Value == marker.Value && !branch.IsDuplicate(err) {

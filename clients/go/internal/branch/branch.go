@@ -82,6 +82,8 @@ type Branch struct {
 	mistake        atomic.Pointer[error]
 	wasInterrupted atomic.Bool // whether the end of a context has made a call fail
 	isPostgres     atomic.Bool // whether a statement has failed with an SQLSTATE
+	hadConflict    atomic.Bool // whether MariaDB may have rolled back by itself
+	hasLostGuard   atomic.Bool // see LostGuard
 }
 
 // Begin takes the connection and begins. Whatever it returns, Close must follow.
@@ -181,7 +183,9 @@ func (b *Branch) release(keep bool) {
 }
 
 func (b *Branch) exec(ctx context.Context, statements ...string) error {
-	return execAll(ctx, b.conn, statements...)
+	err := execAll(ctx, b.conn, statements...)
+	b.noteConflict(err)
+	return err
 }
 
 func execAll(ctx context.Context, conn Session, statements ...string) error {
@@ -293,6 +297,7 @@ func (b *Branch) explain(err error) error {
 	if isReadOnly(err) {
 		b.wasReadOnly.Store(true)
 	}
+	b.noteConflict(err)
 	var mistake string
 	switch state, number, text := sqlState(err), mysqlNumber(err), err.Error(); {
 	case state == "22P02" && strings.Contains(text, guardText):

@@ -31,9 +31,11 @@ const (
 	InUse       = "another block or goroutine uses the same connection. Give each its own"
 	AlreadyOpen = "the connection has an open transaction already. Commit it or roll it back before this block"
 
-	Failed   = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
-	deadlock = "the server has rolled back after a deadlock, and the program went on. Return that error: then it is retried"
-	notInXA  = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
+	Failed    = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
+	deadlock  = "the server has rolled back after a deadlock, and the program went on. Return that error: then it is retried"
+	notInXA   = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
+	unguarded = "a statement has ended the transaction of a local step, which Galera cannot prevent. Remove the COMMIT, " +
+		"the ROLLBACK or the change of the schema"
 	several  = "a text with several statements begins or ends a transaction or a savepoint. Send each by itself"
 	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
 	lateLock = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
@@ -57,7 +59,9 @@ const (
 	myNoTable     = 1146
 	myLockTimeout = 1205
 	myDeadlock    = 1213
+	myUnsupported = 1235
 	myReadOnly    = 1290
+	myNoSavepoint = 1305
 	myWrongState  = 1399
 	myOutside     = 1400
 	myInProgress  = 1568

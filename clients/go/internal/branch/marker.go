@@ -107,7 +107,14 @@ func (p markedPostgres) prepare(ctx context.Context) error {
 // markedMySQL is the same. It uses XA only so that the server refuses a COMMIT.
 type markedMySQL struct{ *mysql }
 
-func (m markedMySQL) begin(ctx context.Context) error    { return m.start(ctx, m.Isolation) }
+func (m markedMySQL) begin(ctx context.Context) error {
+	if err := m.start(ctx, m.Isolation); mysqlNumber(err) != myUnsupported {
+		return err
+	}
+	m.dialect = &galera{mysql: m.mysql}
+	return m.dialect.begin(ctx)
+}
+
 func (m markedMySQL) rollBack(ctx context.Context) error { return m.end(ctx) }
 
 func (m markedMySQL) prepare(ctx context.Context) error {

@@ -1,0 +1,76 @@
+package branch
+
+import "context"
+
+const galeraGuard = "SAVEPOINT triumvir_guard"
+
+// galera is the transaction of a local step on a server without XA. That cannot refuse a COMMIT, so a savepoint shows
+// whether the transaction is still the one that has begun.
+type galera struct {
+	*mysql
+	isGuarded bool
+}
+
+func (g *galera) begin(ctx context.Context) error {
+	// This fails in a transaction that somebody has left open, which START TRANSACTION would commit.
+	set := "SET TRANSACTION READ WRITE"
+	if g.Isolation != "" {
+		set = "SET TRANSACTION ISOLATION LEVEL " + g.Isolation
+	}
+	g.startFailure = g.exec(ctx, set, "START TRANSACTION", galeraGuard)
+	g.isGuarded = g.startFailure == nil
+	return g.startFailure
+}
+
+func (g *galera) prepare(ctx context.Context) error {
+	if err := g.releaseGuard(ctx); err != nil {
+		return err
+	}
+	if err := g.marker.inMySQL(ctx, g.conn, g.Database.markers); err != nil {
+		return err
+	}
+	err := g.Database.semiSync.commit(ctx, g.conn, commit)
+	if hasCommitted(err) {
+		g.release(true)
+	}
+	return err
+}
+
+func (g *galera) rollBack(ctx context.Context) error {
+	if g.startFailure != nil {
+		return g.startFailure
+	}
+	// A function that fails may have committed, too. After a conflict, a missing guard does not show that.
+	if g.isGuarded && !g.hadConflict.Load() && !mayRollBack(g.Mistake()) {
+		_ = g.releaseGuard(ctx) // LostGuard has the result.
+	}
+	return g.exec(ctx, "ROLLBACK AND NO CHAIN")
+}
+
+func (g *galera) releaseGuard(ctx context.Context) error {
+	g.isGuarded = false
+	if err := g.exec(ctx, "RELEASE "+galeraGuard); mysqlNumber(err) != myNoSavepoint {
+		return err
+	}
+	g.hasLostGuard.Store(true)
+	return g.LostGuard()
+}
+
+// LostGuard returns an error if the application has ended the transaction of a local step on Galera. Its work may then
+// be committed without a marker.
+func (b *Branch) LostGuard() error {
+	if b.hasLostGuard.Load() {
+		return b.named(unguarded)
+	}
+	return nil
+}
+
+// mayRollBack reports whether the server may end the whole transaction with this error. For a lock timeout, that
+// depends on innodb_rollback_on_timeout.
+func mayRollBack(err error) bool { return spoils(err) || mysqlNumber(err) == myLockTimeout }
+
+func (b *Branch) noteConflict(err error) {
+	if err != nil && mayRollBack(err) {
+		b.hadConflict.Store(true)
+	}
+}
