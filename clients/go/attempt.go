@@ -46,6 +46,10 @@ func (a *Attempt) Now() time.Time { return time.UnixMilli(a.assigned.NowMillis) 
 // Parent returns the name of the saga's parent, KIND/KEY, or "" if it is no child.
 func (a *Attempt) Parent() string { return a.assigned.Parent }
 
+// Traceparent returns the W3C trace context with which the saga, or the one that has caused it, was started. It is
+// empty unless that trace was sampled, and below feature level 12.
+func (a *Attempt) Traceparent() string { return a.assigned.Traceparent }
+
 // Input decodes the saga's input.
 func (a *Attempt) Input(into any) error { return jsontext.Decode(a.assigned.Input, into) }
 

@@ -118,7 +118,7 @@ func (a *Attempt) choose(what string, change func(*choice) error) error {
 			return err
 		}
 		if err := change(&a.attempt.choice); err != nil {
-			return futile{err}
+			return a.attempt.unsendable(err)
 		}
 		return nil
 	})
@@ -129,7 +129,7 @@ func (r *stepRun) checkChoice() error {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	if r.choice.End && r.choice.hasTimer() {
-		return futile{refusedf("a step that calls End cannot set a timer")}
+		return r.unsendable(refusedf("a step that calls End cannot set a timer"))
 	}
 	return nil
 }

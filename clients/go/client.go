@@ -50,24 +50,31 @@ type Config struct {
 	RetryOn func(error) bool
 	// Logger is told what is retried, and why. The default is [slog.Default].
 	Logger *slog.Logger
-	// Trace writes the W3C trace context, so that a commit appears below your span. With OpenTelemetry:
+	// Trace writes the W3C trace context, so that a commit appears below your span, and a saga keeps the context of its
+	// start. With OpenTelemetry:
 	//
 	//	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(header))
 	Trace func(ctx context.Context, header http.Header)
+	// ContinueTrace is the reverse of Trace. It returns a child of ctx with the trace context of a saga's start, in which
+	// a worker then runs the saga's step. With OpenTelemetry:
+	//
+	//	return propagation.TraceContext{}.Extract(ctx, propagation.HeaderCarrier(header))
+	ContinueTrace func(ctx context.Context, header http.Header) context.Context
 	// Transport replaces the connections to the cluster in tests. It must not retry.
 	Transport http.RoundTripper
 }
 
 // A Client talks to one cluster. It is safe for concurrent use.
 type Client struct {
-	link       *cluster.Link
-	retryOn    func(error) bool
-	fake       branch.Fake
-	testLedger *ledger.Ledger // if its replica is a triumvirtest.Server
-	drivers    map[string]Driver
-	databases  sync.Map // those that were up at the last question
-	holders    pools.Holders
-	aborts     abortCounts
+	link          *cluster.Link
+	retryOn       func(error) bool
+	continueTrace func(context.Context, http.Header) context.Context
+	fake          branch.Fake
+	testLedger    *ledger.Ledger // if its replica is a triumvirtest.Server
+	drivers       map[string]Driver
+	databases     sync.Map // those that were up at the last question
+	holders       pools.Holders
+	aborts        abortCounts
 }
 
 // New checks the settings. The client connects when it is used.
@@ -75,7 +82,7 @@ func New(config Config) (c *Client, err error) {
 	if config.Patience < 0 {
 		return nil, fmt.Errorf("triumvir: Patience is negative: %v", config.Patience)
 	}
-	c = &Client{retryOn: config.RetryOn}
+	c = &Client{retryOn: config.RetryOn, continueTrace: config.ContinueTrace}
 	c.fake, _ = config.Transport.(branch.Fake)
 	if c.drivers, err = driversOf(config.Databases); err != nil {
 		return nil, err

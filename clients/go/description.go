@@ -28,6 +28,11 @@ type SagaDescription struct {
 
 	// TookEffect says that the step at which the saga is stuck has had its effect. A cancel compensates it.
 	TookEffect bool `json:"took_effect"`
+	// Cancel says what has become of the last cancel: accepted, uncertain or too-late. It is uncertain while a step runs
+	// that cannot be compensated. It is empty without a cancel, and below feature level 12.
+	Cancel string
+	// StartedMillis is the time of its start, in Unix time.
+	StartedMillis int64 `json:"started_millis"`
 }
 
 // A QueuedSignal is part of a [SagaDescription].

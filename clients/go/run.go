@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"triumvir.dev/triumvir/internal/cluster"
@@ -67,6 +68,7 @@ type stepRun struct {
 func (p *program) perform(ctx context.Context, attempt *worker.Run) {
 	t := p.client.newTransaction(ctx, attempt.ID, attempt.ID)
 	r := &stepRun{Run: attempt, program: p, step: p.steps[attempt.Step], t: t}
+	ctx = r.traced(ctx)
 	t.attempt, t.mayBeBound = r, true
 	t.isCall, t.localAt = r.step.Kind == "call", r.step.database
 	t.isPrompt = r.Failures == 0 // An earlier attempt may have been too slow for that.
@@ -93,6 +95,14 @@ func (p *program) perform(ctx context.Context, attempt *worker.Run) {
 		}
 		r.Log(ctx, level, "triumvir: an attempt has ended with an error", "error", err)
 	}
+}
+
+// traced adds the trace context of the saga's start.
+func (r *stepRun) traced(ctx context.Context) context.Context {
+	if r.Traceparent == "" || r.client.continueTrace == nil {
+		return ctx
+	}
+	return r.client.continueTrace(ctx, http.Header{"Traceparent": {r.Traceparent}})
 }
 
 // decideInTurn first waits for a turn if the step needs one: for half of its time at most, and until the worker stops.
@@ -167,7 +177,7 @@ func (r *stepRun) announce(held *ledger.Ledger) {
 
 func (r *stepRun) callStep() (_ json.RawMessage, err error) {
 	var result any
-	ctx := context.WithValue(r.Limited, contextKey{}, r.t)
+	ctx := context.WithValue(r.traced(r.Limited), contextKey{}, r.t)
 	if attempt := (&Attempt{r.t, r.Assignment}); r.Undo {
 		err = r.step.code.Undo(ctx, attempt)
 	} else {
@@ -178,13 +188,37 @@ func (r *stepRun) callStep() (_ json.RawMessage, err error) {
 	} else if err != nil {
 		return nil, err
 	}
-	encoded, err := encodeData("the result", result, r.room())
-	if err != nil && r.t.isCall {
-		return nil, tookEffect{err}
-	} else if err != nil {
-		return nil, futile{err}
+	encoded, err := r.encodeResult(result)
+	if err != nil {
+		return nil, r.unsendable(err)
 	}
 	return encoded, nil
+}
+
+func (r *stepRun) encodeResult(result any) (_ json.RawMessage, err error) {
+	defer tasks.Catch(&err) // of the application's MarshalJSON
+	return encodeData("the result", result, r.room())
+}
+
+// unsendable returns the failure for a result or a choice that the cluster would refuse. Only a call cannot roll back.
+func (r *stepRun) unsendable(err error) error {
+	if r.t.isCall {
+		return tookEffect{err}
+	}
+	return futile{err}
+}
+
+// takesRoom reports whether the result of this step counts against the limit of the attempt's own.
+func (r *stepRun) takesRoom(step string) bool {
+	switch kind := r.steps[step].Kind; {
+	case r.Level < worker.LevelDeploys:
+		return true
+	case kind == "" || kind == "elsewhere":
+		// Only the cluster knows whether it is a wait. A local step commits before it hears from the cluster.
+		return r.t.localAt != ""
+	default:
+		return kind != "wait"
+	}
 }
 
 // room returns how many bytes the result may have. A saga's input and the latest results share their limit.
@@ -198,7 +232,7 @@ func (r *stepRun) room() int {
 	}
 	count(r.Input)
 	for step, result := range r.Results {
-		if step != r.Step {
+		if step != r.Step && r.takesRoom(step) {
 			count(result)
 		}
 	}

@@ -4,9 +4,21 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"time"
 
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
+	"triumvir.dev/triumvir/internal/worker"
+)
+
+// An Overlap says what a [Schedule] does with a time that comes while its previous saga is open.
+type Overlap string
+
+// The policies for overlap.
+const (
+	OverlapAllow Overlap = "allow" // the saga starts all the same
+	OverlapSkip  Overlap = "skip"  // the time is left out
+	OverlapWait  Overlap = "wait"  // the saga starts when the previous one has ended
 )
 
 // A Schedule starts one saga for each time of a cron expression. Its key is NAME@TIME.
@@ -15,6 +27,13 @@ type Schedule struct {
 	Cron  string // five fields, or six with the second first
 	Zone  string // a name of the IANA database. The default is UTC
 	Input any    // it is sent as JSON
+
+	// Overlap should be OverlapSkip for most jobs. If it is empty, a stored schedule keeps its policy, and a new one allows
+	// overlap. It needs feature level 12, as CatchUp does.
+	Overlap Overlap
+	// CatchUp leaves out a time whose saga would start later than this, as after an outage. It is at least a second. Zero
+	// means no limit, but if Overlap is empty too, a stored schedule keeps its limit.
+	CatchUp time.Duration
 }
 
 // A ScheduleDescription is a [Schedule] that the cluster has.
@@ -24,10 +43,17 @@ type ScheduleDescription struct {
 	Zone       string
 	Input      json.RawMessage
 	NextMillis int64 `json:"next_millis"` // in Unix time
+
+	// These are zero below feature level 12.
+	Overlap       Overlap
+	CatchUpMillis int64 `json:"catch_up_millis"`
+	Paused        bool
+	Last          string // the saga that it has started last, unless it allows overlap
+	LeftOutMillis int64  `json:"left_out_millis"` // when it last left out a time, in Unix time
 }
 
 // Schedule stores a schedule in the cluster, or replaces the one with its name. To store the same one again changes
-// nothing. It is sent at once, also inside a transaction.
+// nothing, and a pause stays. It is sent at once, also inside a transaction.
 func (s *Saga) Schedule(ctx context.Context, schedule Schedule) error {
 	input, err := encodeData("the input", schedule.Input, dataMax)
 	if err = cmp.Or(checkWord("a schedule's name", schedule.Name), err); err != nil {
@@ -37,7 +63,34 @@ func (s *Saga) Schedule(ctx context.Context, schedule Schedule) error {
 	if schedule.Zone != "" {
 		body["zone"] = jsontext.Must(schedule.Zone)
 	}
-	_, err = s.atSchedules(ctx, &cluster.Exchange{Call: cluster.CallChange, Method: "PUT", Path: "/" + schedule.Name, Body: jsontext.Must(body)})
+	e := &cluster.Exchange{Call: cluster.CallChange, Method: "PUT", Path: "/" + schedule.Name}
+	if schedule.Overlap != "" {
+		body["overlap"], e.Level = jsontext.Must(schedule.Overlap), worker.LevelDeploys
+	}
+	if schedule.CatchUp != 0 {
+		body["catch_up_millis"], e.Level = jsontext.Must(schedule.CatchUp.Milliseconds()), worker.LevelDeploys
+	}
+	e.Body = jsontext.Must(body)
+	_, err = s.atSchedules(ctx, e)
+	return err
+}
+
+// PauseSchedule keeps a schedule from starting sagas. Those that it has started go on. It needs feature level 12.
+func (s *Saga) PauseSchedule(ctx context.Context, name string) error {
+	return s.switchSchedule(ctx, name, "/pause")
+}
+
+// ResumeSchedule ends a pause. The times that have passed meanwhile are left out.
+func (s *Saga) ResumeSchedule(ctx context.Context, name string) error {
+	return s.switchSchedule(ctx, name, "/resume")
+}
+
+func (s *Saga) switchSchedule(ctx context.Context, name, below string) error {
+	err := checkWord("a schedule's name", name)
+	if err == nil {
+		e := &cluster.Exchange{Call: cluster.CallChange, Method: "POST", Path: "/" + name + below, Body: []byte("{}"), Level: worker.LevelDeploys}
+		_, err = s.atSchedules(ctx, e)
+	}
 	return err
 }
 

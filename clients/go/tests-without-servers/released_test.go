@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/triumvirtest"
@@ -58,5 +59,25 @@ func TestTheFakeRefusesWhatIsNewer(t *testing.T) {
 	} {
 		request := httptest.NewRequest("POST", "/v1/"+path, strings.NewReader(body))
 		fails(t, errorOf(triumvirtest.NewFake(t).RoundTrip(request)), triumvir.ErrRefused, "triumvirtest.NewServer")
+	}
+}
+
+func TestWhatNeedsLevelTwelveIsRefusedClearly(t *testing.T) {
+	older := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		if p.Method == "POST" {
+			return 404, `{"retry": "no", "code": "TV0012", "detail": "` + p.URL.Path + ` does not exist"}`
+		}
+		return 400, `{"retry": "no", "code": "TV0012", "detail": "unknown field"}`
+	})
+	fake := must(triumvir.New(triumvir.Config{Transport: triumvirtest.NewFake(t)}))
+	for text, client := range map[string]*triumvir.Client{"feature level 12": older, "triumvirtest.NewServer": fake} {
+		ctx, report := t.Context(), client.Saga("report")
+		for _, err := range []error{
+			report.Schedule(ctx, triumvir.Schedule{Name: "a", Cron: "* * * * *", Overlap: triumvir.OverlapSkip}),
+			report.Schedule(ctx, triumvir.Schedule{Name: "a", Cron: "* * * * *", CatchUp: time.Hour}),
+			report.PauseSchedule(ctx, "a"), report.ResumeSchedule(ctx, "a"), errorOf(report.Find(ctx, triumvir.Search{})),
+		} {
+			fails(t, err, triumvir.ErrRefused, text)
+		}
 	}
 }

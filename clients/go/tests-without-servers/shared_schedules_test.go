@@ -23,8 +23,9 @@ func TestSchedules(t *testing.T) {
 		ok(t, report.Schedule(w.ctx, often))
 		ok(t, report.Schedule(w.ctx, often))
 		all := must(report.Schedules(w.ctx))
+		overlap := map[bool]triumvir.Overlap{true: triumvir.OverlapAllow}[w.fake == nil]
 		equal(t, all, []triumvir.ScheduleDescription{
-			{Name: name + "/often", Cron: often.Cron, Zone: often.Zone, Input: []byte(`"pdf"`), NextMillis: all[0].NextMillis},
+			{Name: name + "/often", Cron: often.Cron, Zone: often.Zone, Input: []byte(`"pdf"`), NextMillis: all[0].NextMillis, Overlap: overlap},
 		})
 		if w.fake != nil {
 			w.fake.Fire(name, "often")

@@ -37,7 +37,7 @@ const (
 	CallAbort
 	CallClaim    // an attempt at a step
 	CallRenew    // the leases of attempts, or the time of a call
-	CallDescribe // a saga, schedules, or the statements for markers
+	CallDescribe // sagas, schedules, or the statements for markers
 	CallChange   // a saga, or a schedule
 	callTurn
 )
@@ -52,6 +52,7 @@ type Exchange struct {
 	Wait         time.Duration // for which the replica is asked to hold its answer back
 	HoldsLocks   bool          // then it does not wait for a participant that is down
 	IsCancel     bool          // of a saga
+	Level        int           // the feature level that has added its path or one of its fields, if that is above 9
 	InDoubt      bool          // whether it may have been applied. A refusal says nothing about the times before
 
 	lastReason string // of the last problem with which a replica has answered
@@ -63,7 +64,8 @@ func (e *Exchange) changes() bool {
 }
 
 // mayOverlap reports whether a slow request is also sent to the next replica. A second claim would take a second
-// attempt, a second cancel could undo the saga's successor, and a second request for a turn would repeat its report.
+// attempt, a second cancel could undo the saga's successor below feature level 12, and a second request for a turn would
+// repeat its report.
 func (e *Exchange) mayOverlap() bool {
 	return e.Call != CallClaim && !e.IsCancel && (e.Call != callTurn || e.Method != "PUT")
 }
@@ -73,10 +75,10 @@ type Answer struct {
 	Status int    `json:"-"`
 	Body   []byte `json:"-"`
 
-	Participants, Results, Outcome, State, Cause, Lost, Schedules, Postgres json.RawMessage
-	Leader                                                                  *bool
-	Retry, Applied, Code, Title, Detail, Reason, Field                      string
-	Next                                                                    json.RawMessage // what to do after an error, or the next attempt after a commit
+	Participants, Results, Outcome, State, Cause, Lost, Sagas, Schedules, Postgres json.RawMessage
+	Leader                                                                         *bool
+	Retry, Applied, Code, Title, Detail, Reason, Field                             string
+	Next                                                                           json.RawMessage // what to do after an error, or the next attempt after a commit
 }
 
 // isOurs tells the answer of a replica from that of a gateway.
@@ -97,7 +99,7 @@ func (a *Answer) isOurs(to Call) bool {
 	case to == callTurn:
 		return true
 	}
-	return a.State != nil || a.Schedules != nil || a.Postgres != nil
+	return a.State != nil || a.Sagas != nil || a.Schedules != nil || a.Postgres != nil
 }
 
 func (a *Answer) MayBeApplied() bool { return a.Applied == "applied" || a.Applied == "unknown" }
@@ -149,7 +151,7 @@ func (l *Link) ask(ctx context.Context, replica string, e *Exchange) (*Answer, e
 		return nil, err
 	}
 	request.Header.Set("Content-Type", "application/json")
-	if e.Call == CallCommit {
+	if e.Call == CallCommit || e.Call == CallChange {
 		for name, value := range TraceOf(ctx, l.Trace) {
 			request.Header.Set(name, value)
 		}

@@ -135,6 +135,9 @@ func (l *Link) Fetch(ctx context.Context, e *Exchange, into any) error {
 	}
 	refused := a.Refusal()
 	refused.InDoubt = e.InDoubt
+	if e.Level > 0 && (a.Reason == released.UnknownPath || a.Reason == released.UnknownField) {
+		return Advise(refused, fmt.Sprint("This call needs a cluster at feature level ", e.Level))
+	}
 	if a.Reason == released.UnknownPath {
 		// The replica is older than this path.
 		return Advise(refused, "This call "+NeedsLevelNine)

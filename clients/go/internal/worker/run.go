@@ -15,9 +15,10 @@ import (
 
 // The feature levels from which a cluster knows what a worker may send.
 const (
-	LevelLeases = 8  // leases, and the fields next, fatal and traceback
-	LevelPaths  = 9  // choices, heartbeats, and the field later
-	LevelFields = 11 // the fields took_effect and number, and the statements for markers
+	LevelLeases  = 8  // leases, and the fields next, fatal and traceback
+	LevelPaths   = 9  // choices, heartbeats, and the field later
+	LevelFields  = 11 // the fields took_effect and number, and the statements for markers
+	LevelDeploys = 12 // searches, the policies and pauses of schedules, and separate room for the results of waits
 )
 
 // The root package exports and documents these.
@@ -42,6 +43,7 @@ type Assignment struct {
 	NowMillis           int64 `json:"now_millis"`
 	Progress            json.RawMessage
 	Parent              string
+	Traceparent         string
 	Notice              string
 	Local               *struct {
 		AtMillis            int64 `json:"at_millis"`

@@ -46,6 +46,9 @@ func (f *fakeCluster) answer(request *http.Request) (document, error) {
 	for i := range path {
 		path[i], _ = url.PathUnescape(path[i])
 	}
+	if path[0] == "sagas" && len(path) == 1 {
+		return nil, tooNew("Find")
+	}
 	if path[0] == "sagas" {
 		return f.atSaga(request.Method, path[1:], request.URL.Query(), text)
 	}

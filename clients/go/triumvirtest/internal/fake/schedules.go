@@ -33,7 +33,13 @@ func (f *Fake) Fire(kind, schedule string) *triumvir.SagaHandle {
 func (f *fakeCluster) atSchedules(method string, path []string, body []byte) (document, error) {
 	stored := f.kind(path[0]).schedules
 	switch method {
+	case "POST":
+		return nil, tooNew("the pause of a schedule")
 	case "PUT":
+		var given map[string]json.RawMessage
+		if json.Unmarshal(body, &given) == nil && (given["overlap"] != nil || given["catch_up_millis"] != nil) {
+			return nil, tooNew("Overlap and CatchUp")
+		}
 		var schedule triumvir.ScheduleDescription
 		_ = json.Unmarshal(body, &schedule) // It is the client's.
 		schedule.Name, schedule.Zone = path[0]+"/"+path[1], cmp.Or(schedule.Zone, "UTC")
