@@ -5,6 +5,7 @@ import { causes, serverCode } from "../common/errors";
 import type { Key } from "../common/receiving";
 import { ignore } from "../common/waiting";
 import { Branch } from "./branch";
+import { Galera, NO_XA } from "./galera";
 import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
@@ -30,6 +31,8 @@ export class Mysql extends Branch {
   private hasStarted = false;
   private hasTimeout = false;
   private isDirty = false;
+  /** Takes the place of the XA transaction, if this is a local step and the server has no XA. */
+  private galera?: Galera;
 
   async begin(): Promise<void> {
     if (this.entry.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
@@ -46,14 +49,23 @@ export class Mysql extends Branch {
     const { isDirty } = this;
     // A transaction that somebody has left open in the pool would make every later block fail.
     this.isDirty = true;
-    await this.ask(...(isolation ? [`SET TRANSACTION ISOLATION LEVEL ${isolation}`] : []), `XA START ${this.xid}`);
+    this.galera = undefined;
+    try {
+      await this.ask(...(isolation ? [`SET TRANSACTION ISOLATION LEVEL ${isolation}`] : []), `XA START ${this.xid}`);
+    } catch (error) {
+      if (serverCode(error) !== NO_XA || !this.entry.state.step?.database) throw error;
+      this.galera = await Galera.start(this, isolation);
+    }
     [this.hasStarted, this.isDirty] = [true, isDirty];
   }
 
   async stop(): Promise<void> {
-    // It fails after a deadlock.
-    await this.ask(`XA END ${this.xid}`).catch(ignore);
-    await this.expecting(`XA ROLLBACK ${this.xid}`, NOTHING_LEFT);
+    if (this.galera) await this.galera.rollBack();
+    else {
+      // It fails after a deadlock.
+      await this.ask(`XA END ${this.xid}`).catch(ignore);
+      await this.expecting(`XA ROLLBACK ${this.xid}`, NOTHING_LEFT);
+    }
     this.hasStarted = false;
   }
 
@@ -83,8 +95,10 @@ export class Mysql extends Branch {
 
   commitAndKeep(...statements: string[]): Promise<boolean> {
     const restore = this.hasTimeout ? [RESTORE] : [];
+    const commit = this.galera?.commit ?? [`XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`];
     return isAcknowledged(this, async () => {
-      await this.askLingering(...statements, ...restore, `XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`);
+      if (this.galera) await this.galera.releaseGuard();
+      await this.askLingering(...statements, ...restore, ...commit);
       this.hasStarted = false;
     });
   }
@@ -122,6 +136,11 @@ export class Mysql extends Branch {
     // The next user of the connection must not get this setting.
     if (changesSession(statement, "mariadb")) this.isDirty = true;
     return statement.verb === "isolate" ? this.nothing : statement.text;
+  }
+
+  override noteError(error: unknown): void {
+    super.noteError(error);
+    this.galera?.noteError(error);
   }
 
   observe(error: unknown, code?: string): unknown {
