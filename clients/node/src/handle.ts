@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto";
 import type { Triumvir } from "./client";
 import type { Exchange } from "./cluster/exchange";
 import { DENIED } from "./cluster/protocol";
@@ -66,10 +67,14 @@ export class SagaHandle {
     return signalIn(this.client.runner, options.transaction, checked, options.signal);
   }
 
-  /** Undoes the saga, unless it has passed its pivot. */
+  /**
+   * Undoes the saga, or rejects with `Refused` because it comes too late. The field `cancel` of its result says whether
+   * a running step can still prevent that.
+   */
   cancel(options: Abortable = {}): Promise<SagaDescription> {
-    // A second request could undo the successor.
-    return this.ask({ call: "change", method: "POST", path: "/cancel", body: "{}", isAlone: true }, options);
+    // The id keeps a retry from undoing the successor. Replicas below feature level 12 ignore it.
+    const path = `/cancel?id=${randomUUID()}`;
+    return this.ask({ call: "change", method: "POST", path, body: "{}", isAlone: true }, options);
   }
 
   private async signalNow(name: string, value: unknown, options: SignalOptions): Promise<SagaDescription> {

@@ -31,6 +31,7 @@ export type {
   SagaEvent,
   SagaHistory,
 } from "./sagas/description";
+export type { FindOptions } from "./sagas/find";
 export type { SagaHandle } from "./handle";
 export { Later } from "./sagas/later";
 export type { JoinOptions, Limits, LocalOptions, SagaOptions, StepOptions, WaitOptions } from "./sagas/plan";

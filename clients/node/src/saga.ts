@@ -8,6 +8,8 @@ import type { Databases, HandleOf } from "./drivers/handles";
 import { registeredSource } from "./drivers/sources";
 import { SagaHandle } from "./handle";
 import type { CallAttempt, StepAttempt } from "./sagas/context";
+import type { SagaDescription } from "./sagas/description";
+import { find, type FindOptions } from "./sagas/find";
 import {
   type Code,
   type JoinOptions,
@@ -154,10 +156,20 @@ export class Saga<Input = unknown, D = Databases> {
 
   /**
    * Lets the cluster start one saga for each time of `cron`, which has five fields, or six with the second first. To
-   * declare the same schedule again changes nothing.
+   * declare the same schedule again changes nothing, and a pause stays.
    */
   schedule(name: string, cron: string, options: ScheduleOptions<Input> = {}): Promise<Schedule> {
     return new Schedules(this.client.cluster, this.kind).put(name, cron, options);
+  }
+
+  /** Keeps a schedule from starting sagas. Those that it has started go on. It needs feature level 12. */
+  pauseSchedule(name: string, options: Abortable = {}): Promise<Schedule> {
+    return new Schedules(this.client.cluster, this.kind).setPaused(name, true, options);
+  }
+
+  /** Ends a pause. The times that have passed meanwhile are left out. */
+  resumeSchedule(name: string, options: Abortable = {}): Promise<Schedule> {
+    return new Schedules(this.client.cluster, this.kind).setPaused(name, false, options);
   }
 
   /** Removes a schedule, if it exists. The sagas that it has started go on. */
@@ -168,6 +180,14 @@ export class Saga<Input = unknown, D = Databases> {
   /** Returns the schedules of this kind. */
   schedules(options: Abortable = {}): Promise<Schedule[]> {
     return new Schedules(this.client.cluster, this.kind).list(options);
+  }
+
+  /**
+   * Returns one page of the sagas of this kind, newest first, including those that have ended. After the last page, it
+   * returns none. It needs feature level 12.
+   */
+  find(options: FindOptions = {}): Promise<SagaDescription[]> {
+    return find(this.client.cluster, this.kind, options);
   }
 
   /** Returns the handle of an existing saga. It sends no request. */

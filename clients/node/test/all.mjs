@@ -23,7 +23,10 @@ import "./programs.mjs";
 import { isMysql } from "./server.mjs";
 
 // These need PostgreSQL, or use no database. In MySQL, the tests' user cannot create the relay's database.
-const NOT_WITH_MYSQL = ["patient.mjs", "relay.mjs", "paths.mjs", "tokens.mjs", "client.mjs", "busy.mjs", "prisma8.mjs", "engine.mjs"];
+const NOT_WITH_MYSQL = [
+  "patient.mjs", "relay.mjs", "paths.mjs", "tokens.mjs", "client.mjs", "busy.mjs", "prisma8.mjs", "engine.mjs",
+  "operations.mjs", "results.mjs",
+];
 
 const here = new URL(".", import.meta.url);
 const hasTests = (name) => /\.[cm]?js$/.test(name) && /["']node:test["']/.test(readFileSync(new URL(name, here), "utf8"));

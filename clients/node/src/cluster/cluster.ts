@@ -196,13 +196,14 @@ export class Cluster {
   /** Starts a saga, if and only if the transaction `id` commits. */
   start(name: string, input: string, id: string | null, signal?: AbortSignal): Promise<Answer> {
     const body = document({ input, transaction: JSON.stringify(id) });
-    return this.ask({ call: "change", method: "PUT", path: sagaPath(name), body, signal });
+    return this.ask({ call: "change", method: "PUT", path: sagaPath(name), body, headers: traceContext(), signal });
   }
 
   /** Sends a signal, which arrives if and only if the transaction `id` commits. */
   signal({ saga, fields }: Signal, id: string | null, signal?: AbortSignal): Promise<Answer> {
     const body = document({ ...fields, ...(id && { transaction: `"${id}"` }) });
-    return this.ask({ call: "change", method: "POST", path: `${sagaPath(saga)}/signals`, body, signal });
+    const path = `${sagaPath(saga)}/signals`;
+    return this.ask({ call: "change", method: "POST", path, body, headers: traceContext(), signal });
   }
 
   /** The statements of local steps, by the kind of database. */
@@ -224,8 +225,9 @@ export class Cluster {
       // It says nothing about an earlier try.
       throw new Unknown(`the change may be made, so retry the call: ${explain(answer)}`, "", answer);
     }
-    const isTooNew = predatesPaths(answer, exchange.path);
-    const message = isTooNew ? `${needsLevel("this request")} (${answer.detail})` : explain(answer);
+    const { level, path } = exchange;
+    const isTooNew = level ? /^unknown-(path|field)$/.test(String(answer.reason)) : predatesPaths(answer, path);
+    const message = isTooNew ? `${needsLevel("this request", level)} (${answer.detail})` : explain(answer);
     const refusal = new Refused(message, { answer });
     if (exchange.inDoubt) this.doubtful.add(refusal);
     throw refusal;

@@ -31,6 +31,7 @@ const SIGNS = {
   turn: "leader",
   clock: "now_millis",
   schedule: "schedules",
+  find: "sagas",
   describe: "state",
   change: "state",
 };
@@ -55,6 +56,8 @@ export interface Exchange extends Request {
   isUrgent?: boolean;
   /** Then the next replica is asked only after a failure, and not while one is slow. */
   isAlone?: boolean;
+  /** The feature level that has added its path or one of its fields, if that is above 9. */
+  level?: number;
   /** Whether it may have been applied. A refusal says nothing about the times before. */
   inDoubt?: boolean;
 }

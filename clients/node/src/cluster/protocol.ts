@@ -18,6 +18,8 @@ export const LEVEL = {
   paths: 9,
   /** It adds `took_effect`, the numbers of heartbeats, and the SQL of markers. */
   fields: 11,
+  /** It adds searches, the policies and pauses of schedules, and separate room for the results of waits. */
+  deploys: 12,
 };
 
 /** The statements of local steps for one kind of database. They have placeholders such as `{table}`. */
@@ -44,6 +46,7 @@ export interface Attempt {
   now_millis?: number | null;
   progress?: unknown;
   parent?: string | null;
+  traceparent?: string | null;
   local?: { at_millis: number; refusal_undoes: boolean; close?: string | null; expired_before_millis: number } | null;
 }
 

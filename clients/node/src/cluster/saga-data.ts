@@ -1,7 +1,7 @@
 // The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made.
 
 import { Malformed, shown, TriumvirError } from "../common/errors";
-import { json } from "../common/values";
+import { fieldsOf, json } from "../common/values";
 import { type Attempt, LEVEL } from "./protocol";
 import { levelOf } from "./released";
 
@@ -64,8 +64,8 @@ export function checkLevel(what: string, attempt: Attempt): void {
   if (levelOf(attempt) < LEVEL.paths) throw new TriumvirError(needsLevel(what));
 }
 
-export function needsLevel(what: string): string {
-  return `${what} needs feature level 9, and the cluster is below it: upgrade all replicas`;
+export function needsLevel(what: string, level = LEVEL.paths): string {
+  return `${what} needs feature level ${level}, and the cluster is below it: upgrade all replicas`;
 }
 
 export function count(what: string, number: number | undefined, most: number): number | undefined {
@@ -80,7 +80,7 @@ export function stepOf(value: string): string {
 
 /** The JSON of an input, a result or a signal. A `bigint` and a `Date` become text. */
 export function written(what: string, value: unknown, most = DATA_MAX): string {
-  const text = json(what, value ?? null, (one) => (typeof one === "bigint" ? String(one) : one));
+  const text = json(what, value ?? null, (one) => (typeof one === "bigint" ? String(one) : fieldsOf(one)));
   const size = Buffer.byteLength(text);
   if (size > most)
     throw new Malformed(`${what} has ${size} bytes, and may have ${most}: store it elsewhere, and pass its id`);

@@ -69,6 +69,20 @@ function isPlain(value: unknown): value is object {
   return !prototype || !Object.getPrototypeOf(prototype);
 }
 
+/**
+ * Turns an instance of a class into a plain object if its data is in its public fields, as with an entity or a DTO. A
+ * getter or an iterator suggests that it is elsewhere.
+ */
+export function fieldsOf(value: unknown): unknown {
+  if (isPlain(value) || Object.prototype.toString.call(value) !== "[object Object]") return value;
+  const instance = value as object;
+  if ("toJSON" in instance || Symbol.iterator in instance || !Object.keys(instance).length) return value;
+  for (let owner = instance; Object.getPrototypeOf(owner); owner = Object.getPrototypeOf(owner)) {
+    if (Object.values(Object.getOwnPropertyDescriptors(owner)).some((property) => "get" in property)) return value;
+  }
+  return { ...instance };
+}
+
 /** The JSON of `root`. `convert` sees each value first. */
 export function json(what: string, root: unknown, convert = (value: unknown) => value): string {
   function write(given: unknown, depth: number): string {

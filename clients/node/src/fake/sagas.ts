@@ -136,6 +136,7 @@ export class FakeSagas implements World {
     if (call === "renew") return { lost: [] };
     if (call === "claim") return this.claim(this.plansOf(kind), JSON.parse(body), signal);
     signal?.throwIfAborted();
+    if (exchange.level) refuse("`find`, and the policies and pauses of schedules, are newer than the fake: use `TestServer`");
     if (call === "schedule") return this.timetable.ask(exchange, kind, key);
     if (call === "heartbeat") {
       const { attempt, progress } = JSON.parse(body);

@@ -46,6 +46,11 @@ export interface Position {
   readonly parent?: string;
   /** What a heartbeat or `Later` of this visit has stored last, or else `undefined`. */
   readonly progress: unknown;
+  /**
+   * The W3C trace context with which the saga, or the one that has caused it, was started. It is missing unless that
+   * trace was sampled, and below feature level 12.
+   */
+  readonly traceparent?: string;
 }
 
 /** A kind of sagas: its name, or what `Triumvir.saga` returns. */
@@ -113,6 +118,7 @@ export function contextOf(attempt: Attempt, choice: Choice, heartbeats: Heartbea
     now: new Date(attempt.now_millis || Date.now()),
     parent: attempt.parent ?? undefined,
     progress: attempt.progress ?? undefined,
+    traceparent: attempt.traceparent || undefined,
     goTo: (step) => choice.goTo(step),
     end: () => choice.end(),
     wakeAfter: (millis) => choice.wakeAfter(millis),

@@ -85,6 +85,8 @@ export interface SagaDescription {
    * if an operator has ended the saga. Only `TypedDescription` has that in its type, so that older programs compile.
    */
   state: "starting" | "running" | "waiting" | "undoing" | "stuck" | "done" | "undone";
+  /** When it started, in milliseconds since 1970. */
+  started_millis?: number | null;
   /** The version of its list of steps. */
   version?: number | null;
   /** The name of the worker that runs its current attempt. */
@@ -97,6 +99,11 @@ export interface SagaDescription {
   undo?: boolean;
   /** Why it is undone, or will be. */
   cause?: string | null;
+  /**
+   * What has become of the last cancel. It is `uncertain` while a step runs that cannot be compensated. Clusters below
+   * feature level 12 do not tell.
+   */
+  cancel?: "accepted" | "uncertain" | "too-late" | null;
   /** Why it needs an operator. */
   stuck?: string | null;
   /** Whether the step at which it is stuck has done its work, although that could not be recorded. */

@@ -1,11 +1,12 @@
 // What the end of an attempt means for its saga.
 
-import { type Attempt, LEVEL, type Release } from "../cluster/protocol";
+import { LEVEL, type Release } from "../cluster/protocol";
 import { tookEffect } from "../cluster/released";
 import { CONTROL, DATA_MAX, IS_FATAL, needsLevel, written } from "../cluster/saga-data";
 import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../common/errors";
 import type { Job } from "./job";
 import { Later } from "./later";
+import type { Declared } from "./plan";
 
 const REASON_MAX = 1000;
 // The cluster keeps only the beginning and the end of a traceback.
@@ -46,7 +47,9 @@ function verdict(job: Job, error: unknown): Release["step"] {
     return tookEffect(level, reason(`the cluster refuses the commit request as malformed: ${malformed.slice(0, 200)}`));
   }
   if (!isFatal(error, job.attempt.failures)) return { error: why };
-  return isCall && job.hasReturned ? tookEffect(level, reason(why.slice(0, 250))) : { fatal: why };
+  // A mistake in a choice throws before the function can return.
+  const isBadChoice = !job.attempt.undo && causes(error).some((one) => one instanceof Incurable);
+  return isCall && (job.hasReturned || isBadChoice) ? tookEffect(level, reason(why.slice(0, 250))) : { fatal: why };
 }
 
 /** Whether the application has refused on purpose. */
@@ -74,10 +77,18 @@ export function traceback(error: unknown): string {
 }
 
 /** The JSON of what a function has returned. It shares its room with the input and the other steps' results. */
-export function resultIn({ step, undo, input, results }: Attempt, result: unknown): string {
+export function resultIn({ attempt, level, database }: Job, steps: readonly Declared[], result: unknown): string {
+  const { step, undo, input, results } = attempt;
   if (undo || result == null) return "null";
+  const takesRoom = (name: string) => {
+    if (level < LEVEL.deploys) return true;
+    const kind = steps.find((one) => one.name === name)?.kind ?? "elsewhere";
+    // Only the cluster knows whether a step elsewhere is a wait. A local step commits before it hears from the cluster.
+    return kind === "elsewhere" ? Boolean(database) : kind !== "wait";
+  };
+  const others = Object.keys(results).filter((name) => name !== step && takesRoom(name));
   let room = DATA_MAX;
-  for (const value of [input, ...Object.values({ ...results, [step]: null })]) {
+  for (const value of [input, ...others.map((name) => results[name])]) {
     if (value != null) room -= Buffer.byteLength(JSON.stringify(value));
   }
   try {

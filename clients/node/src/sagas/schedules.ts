@@ -2,10 +2,11 @@
 
 import type { Cluster } from "../cluster/cluster";
 import type { Exchange } from "../cluster/exchange";
-import { word, written } from "../cluster/saga-data";
+import { LEVEL } from "../cluster/protocol";
+import { millis, TIME_MAX, word, written } from "../cluster/saga-data";
 import { checkOptions } from "../common/checks";
 import { Malformed, shown } from "../common/errors";
-import { document, isText } from "../common/values";
+import { document, isText, json } from "../common/values";
 import type { Abortable } from "../common/waiting";
 
 /** The options of a schedule. */
@@ -14,6 +15,17 @@ export interface ScheduleOptions<Input = unknown> extends Abortable {
   zone?: string;
   /** The input of each saga that it starts. */
   input?: Input;
+  /**
+   * What happens to a time that comes while the previous saga is open: its saga starts all the same (`allow`), is left
+   * out (`skip`), or starts when that one has ended (`wait`). Most jobs want `skip`. Default: a stored schedule keeps its
+   * policy, and a new one has `allow`. It needs feature level 12, as `catchUp` does.
+   */
+  overlap?: "allow" | "skip" | "wait";
+  /**
+   * A time is left out if its saga would start more than so many milliseconds late, as after an outage. At least 1,000.
+   * Default: no limit, but without `overlap` a stored schedule keeps its limit.
+   */
+  catchUp?: number;
 }
 
 /** A schedule, as the cluster has it. */
@@ -28,7 +40,19 @@ export interface Schedule {
   input: unknown;
   /** When it starts the next saga, in milliseconds since 1970. The fake does not know that. */
   next_millis: number | null;
+  /** Its policy for overlap. Clusters below feature level 12 have neither this field nor those that follow. */
+  overlap?: "allow" | "skip" | "wait";
+  /** Its limit on catching up. */
+  catch_up_millis?: number | null;
+  /** Whether it is paused. */
+  paused?: boolean;
+  /** The name of the saga that it has started last, unless it allows overlap. */
+  last?: string | null;
+  /** When it last left out a time, in milliseconds since 1970. */
+  left_out_millis?: number | null;
 }
+
+type Request = Pick<Exchange, "method" | "body" | "level">;
 
 export class Schedules {
   constructor(
@@ -37,27 +61,40 @@ export class Schedules {
   ) {}
 
   async put(name: string, cron: string, options: ScheduleOptions): Promise<Schedule> {
-    checkOptions(options, "signal", "zone", "input");
-    const { zone = "UTC", input, signal } = options;
+    checkOptions(options, "signal", "zone", "input", "overlap", "catchUp");
+    const { zone = "UTC", input, overlap, catchUp, signal } = options;
     if (!isText(cron) || !isText(zone)) {
       throw new Malformed(`a schedule's cron expression and zone are text: ${shown(cron)}, ${shown(zone)}`);
     }
     const fields = { cron: JSON.stringify(cron), zone: JSON.stringify(zone), input: written("the input", input) };
-    const all = await this.ask("PUT", `/${word("a schedule's name", name)}`, document(fields), { signal });
-    return all.find((one) => one.name === `${this.kind}/${name}`) as Schedule;
+    const policies = {
+      ...(overlap !== undefined && { overlap: json("`overlap`", overlap) }),
+      ...(catchUp !== undefined && { catch_up_millis: String(millis("`catchUp`", catchUp, TIME_MAX)) }),
+    };
+    const level = Object.keys(policies).length ? LEVEL.deploys : undefined;
+    return this.change(name, "", { method: "PUT", body: document({ ...fields, ...policies }), level }, { signal });
+  }
+
+  setPaused(name: string, isPaused: boolean, options: Abortable): Promise<Schedule> {
+    return this.change(name, isPaused ? "/pause" : "/resume", { method: "POST", body: "{}", level: LEVEL.deploys }, options);
   }
 
   async delete(name: string, options: Abortable): Promise<void> {
-    await this.ask("DELETE", `/${word("a schedule's name", name)}`, "", options);
+    await this.change(name, "", { method: "DELETE", body: "" }, options);
   }
 
   list(options: Abortable): Promise<Schedule[]> {
-    return this.ask("GET", "", "", options);
+    return this.ask("", { method: "GET", body: "" }, options);
   }
 
-  private async ask(method: Exchange["method"], name: string, body: string, options: Abortable): Promise<Schedule[]> {
+  private async change(name: string, below: string, request: Request, options: Abortable): Promise<Schedule> {
+    const all = await this.ask(`/${word("a schedule's name", name)}${below}`, request, options);
+    return all.find((one) => one.name === `${this.kind}/${name}`) as Schedule;
+  }
+
+  private async ask(below: string, request: Request, options: Abortable): Promise<Schedule[]> {
     checkOptions(options, "signal");
-    const path = `/v1/schedules/${this.kind}${name}`;
-    return (await this.cluster.ask({ call: "schedule", method, path, body, ...options })).schedules as Schedule[];
+    const path = `/v1/schedules/${this.kind}${below}`;
+    return (await this.cluster.ask({ call: "schedule", path, ...request, ...options })).schedules as Schedule[];
   }
 }

@@ -6,6 +6,7 @@ import type { HandleOf } from "../drivers/handles";
 import type { Transaction } from "../transaction/transaction";
 import type { Call, Choices, Heartbeat, Position } from "./context";
 import type { SagaDescription } from "./description";
+import type { FindOptions } from "./find";
 import type { JoinOptions, LocalOptions, StepOptions } from "./plan";
 import type { Schedule, ScheduleOptions } from "./schedules";
 import type { SignalOptions, SignalOrStartOptions } from "./signals";
@@ -115,10 +116,16 @@ export interface TypedSaga<Input, Given, D, Results = None, Signals = None> {
   ): Promise<TypedHandle<Input, Results, Signals>>;
   /** As `Saga.schedule`. */
   schedule(name: string, cron: string, ...options: WithInput<Input, ScheduleOptions<Input>>): Promise<Schedule>;
+  /** As `Saga.pauseSchedule`. */
+  pauseSchedule(name: string, options?: Abortable): Promise<Schedule>;
+  /** As `Saga.resumeSchedule`. */
+  resumeSchedule(name: string, options?: Abortable): Promise<Schedule>;
   /** As `Saga.unschedule`. */
   unschedule(name: string, options?: Abortable): Promise<void>;
   /** As `Saga.schedules`. */
   schedules(options?: Abortable): Promise<Schedule[]>;
+  /** As `Saga.find`. */
+  find(options?: FindOptions): Promise<TypedDescription<Input, Results>[]>;
   /** As `Saga.handle`. */
   handle(key: SagaKey): TypedHandle<Input, Results, Signals>;
   /** As `Saga.work`. */

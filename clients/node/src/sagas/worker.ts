@@ -4,6 +4,7 @@ import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import { type Attempt, LEVEL } from "../cluster/protocol";
 import { needsLevel } from "../cluster/saga-data";
+import { inTrace } from "../cluster/trace";
 import { Turns } from "../cluster/turns";
 import { checkedId, finished } from "../common/checks";
 import { Refused, shown, Unavailable } from "../common/errors";
@@ -108,7 +109,7 @@ export class Worker {
       if (isStopped && !job) return;
       try {
         if (job) {
-          const ended = this.perform(job).finally(() => this.forget(job));
+          const ended = inTrace(job.attempt.traceparent, () => this.perform(job)).finally(() => this.forget(job));
           this.fixture?.follow(job.state, ended);
           await ended;
         } else if (this.abandoned.isFull) await new Backoff(PAUSE_MAX).pause(this.signal).catch(ignore);
@@ -160,7 +161,7 @@ export class Worker {
       running = finished(() => Reflect.apply(run, undefined, args), undefined);
       const result = await running.finally(() => (running = undefined));
       job.hasReturned = true;
-      return choice.close(resultIn(attempt, result));
+      return choice.close(resultIn(job, this.plan.declaration.steps, result));
     };
     const work = (transaction: Transaction): Promise<string> => {
       expiry.throwIfAborted();

@@ -183,7 +183,8 @@ export function declareCalls() {
     working(test, saga);
     const given = { zone: "Asia/Kolkata", input: { format: "pdf" } };
     const { next_millis, ...schedule } = await saga.schedule("often", "* * * * * *", given);
-    assert.deepEqual(schedule, { name: "paths-report/often", cron: "* * * * * *", ...given });
+    const policies = fake ? {} : { overlap: "allow", catch_up_millis: null, paused: false, last: null, left_out_millis: null };
+    assert.deepEqual(schedule, { name: "paths-report/often", cron: "* * * * * *", ...given, ...policies });
     assert.equal(next_millis === null, Boolean(fake));
     await saga.schedule("often", "* * * * * *", given);
     assert.deepEqual((await saga.schedules()).map(({ name }) => name), [schedule.name]);

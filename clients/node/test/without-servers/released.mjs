@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { newClient, serve } from "../helpers.mjs";
+import { fakeFor, newClient, serve } from "../helpers.mjs";
 
 async function answered(test, status, answer) {
   const replica = await serve(test, (_, response) => response.writeHead(status).end(JSON.stringify(answer)));
@@ -33,4 +33,22 @@ test("a released replica says in a sentence that a step took effect", async (tes
   const stuck = "too large. The step itself has taken effect";
   const sagas = [{ stuck }, { stuck, took_effect: false }, { stuck: "too large" }];
   assert.deepEqual(await Promise.all(sagas.map(tookEffect)), [true, false, undefined]);
+});
+
+test("released replicas and the fake clearly refuse what needs feature level 12", async (test) => {
+  const replica = await serve(test, ({ method, url }, response) => {
+    const detail = method === "POST" ? `${url} does not exist` : "unknown field `newer`";
+    response.writeHead(400).end(JSON.stringify({ code: "TV0012", retry: "no", detail }));
+  });
+  const report = newClient({ replicas: [replica] }).saga("report");
+  const uses = [
+    () => report.schedule("a", "* * * * *", { overlap: "skip" }),
+    () => report.schedule("a", "* * * * *", { catchUp: 1000 }),
+    () => report.pauseSchedule("a"),
+    () => report.resumeSchedule("a"),
+    () => report.find(),
+  ];
+  for (const use of uses) await assert.rejects(use, /needs feature level 12/);
+  fakeFor(test);
+  for (const use of uses) await assert.rejects(use, /newer than the fake/);
 });
