@@ -191,6 +191,19 @@ async def test_the_cluster_hands_out_the_sql_once(flow, triumvir_cluster, level,
     assert servers.query("stock", f"select step from triumvir_step where kind = '{flow.kind}'") == [(step,)] * 2
 
 
+@pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL needs no new transaction for it")
+@using(LIBRARIES)
+async def test_the_first_statement_can_choose_the_isolation_level(flow):
+    @flow.saga.local("stock", timeout=LONG, pause=LONG)
+    def a(step, stock):
+        for statement in "set transaction isolation level serializable", insertion(step, "a"):
+            stacks.at_once(flow.stack.execute(stock, statement))
+
+    async with flow.working(1):
+        found = await flow.until(saga := await flow.start(), lambda found: found.error or found.state == "done")
+    assert (found.error, written_locally(saga)) == (None, ["a"])
+
+
 def doubt_each_commit(monkeypatch):
     def commit(self, session, steps):
         yield from steps

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from .. import sql
+from ..causes import has_code
 from ..sql import abandoned
 from ..sql.drivers import is_idle
 from ..sql.mistakes import ALREADY_OPEN
@@ -16,11 +17,24 @@ from .bare import Mysql
 from .held import Held
 
 PIPELINE = "the connection is in a pipeline, where the answer to a COMMIT would come too late"
+NOT_SUPPORTED, NO_SAVEPOINT = 1235, 1305
+# The server may roll back by itself after these: a changed row, a lock timeout, too many locks, a deadlock.
+ROLLING_BACK = (1020, 1205, 1206, 1213)
+# Galera has no XA. There, the guard is a savepoint, which any end of the transaction drops.
+RELEASE_GUARD = "RELEASE SAVEPOINT triumvir_guard"
+WITHOUT_XA = sql.Sql(
+    ["START TRANSACTION", "SAVEPOINT triumvir_guard"],
+    ["COMMIT AND NO CHAIN"],
+    ["DO 0", "ROLLBACK AND NO CHAIN", "DO 0"],
+    beginning=2,
+)
 
 
 class LocalHeld(Held):
     is_visible = False
     """Whether the COMMIT has succeeded. The standby server may still lack it."""
+    has_savepoint = has_lost_savepoint = False
+    """Whether a savepoint is the guard and has yet to be released, and whether it was gone by then."""
 
     def take(self) -> Steps[None]:
         """Takes the connection. In PostgreSQL, it also begins the library's transaction."""
@@ -42,14 +56,52 @@ class LocalHeld(Held):
         yield from self.take()
         assert self.driver
         if self.kind == "mariadb":
-            # The server itself refuses COMMIT and ROLLBACK in an XA transaction.
-            xid = f"'{uuid.uuid4()}','triumvir-local'"
-            end = f"XA END {xid}"
-            self.sql = sql.Sql([], [end, f"XA COMMIT {xid} ONE PHASE"], [end, f"XA ROLLBACK {xid}", "DO 0"])
-            yield from self.ask(f"XA START {xid}")
+            yield from self.begin_in_mariadb()
         elif not self.driver.shows_statements:
             yield from self.send(self.watch.guard())
         self.has_started = True
+
+    def begin_in_mariadb(self) -> Steps[None]:
+        # The server itself refuses COMMIT and ROLLBACK in an XA transaction.
+        xid = f"'{uuid.uuid4()}','triumvir-local'"
+        start, end = f"XA START {xid}", f"XA END {xid}"
+        self.sql = sql.Sql([start], [end, f"XA COMMIT {xid} ONE PHASE"], [end, f"XA ROLLBACK {xid}", "DO 0"])
+        try:
+            yield from self.ask(start)
+            return
+        except Exception as error:
+            if not has_code(error, NOT_SUPPORTED):
+                raise
+        # START TRANSACTION would commit an open transaction.
+        if (yield from self.ask("SELECT 0 /*M! + @@in_transaction */")) != "0":
+            self.watch.refuse(ALREADY_OPEN)
+        self.sql = WITHOUT_XA
+        with self.changing_session():
+            yield from self.send(self.sql.first)
+        self.has_savepoint = True
+
+    def release_guard(self) -> Steps[None]:
+        if self.has_savepoint:
+            self.has_savepoint = False
+            try:
+                yield from self.ask(RELEASE_GUARD)
+            except Exception as error:
+                self.has_lost_savepoint = has_code(error, NO_SAVEPOINT)
+                raise
+
+    def reset(self, *, is_prepared: bool) -> Steps[None]:
+        """A function that has failed may have committed before, and a retry would do that work twice."""
+        try:
+            if self.driver and not (self.is_reset or self.waiting.left):
+                with suppress(Exception):
+                    yield from self.release_guard()
+        finally:
+            yield from super().reset(is_prepared=is_prepared)
+
+    def has_leaked(self, error: BaseException) -> bool:
+        """After this error and the rollback: whether the function, and not the server, has ended the transaction."""
+        errors = (error, self.watch.failure, self.state.retry.conflict)
+        return self.has_lost_savepoint and not any(has_code(one, *ROLLING_BACK) for one in errors)
 
     def commit(self, marker: str, standby: Standby, confirm: Callable[[], Steps[None]]) -> Steps[None]:
         """Runs the statement, commits, confirms a commit that was not clean, and gives the connection back."""
@@ -58,6 +110,7 @@ class LocalHeld(Held):
             self.watch.check_whole()
             self.has_ended = True
             with self.own_errors(is_ending=True):
+                yield from self.release_guard()
                 is_clean = yield from standby.commit(self, self.send(self.ending(marker)))
                 self.is_visible = True
                 if not is_clean:

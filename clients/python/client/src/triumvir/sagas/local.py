@@ -12,6 +12,7 @@ from ..errors import Refused
 from ..registered import sources
 from ..registered.block import Block
 from ..registered.held import abandon_all, flush_all
+from ..registered.local import LocalHeld
 from ..steps import Pause, Steps
 from ..transactions.context import inside
 from ..transactions.release import reason, refusal
@@ -26,6 +27,7 @@ BATCHES_MAX = 1000
 BATCH_PAUSE = 0.02
 # For so many attempts at one database, a worker keeps the hooks. Another worker may have found their markers.
 IN_DOUBT_MAX = 1000
+LEAKED = "the function has ended the transaction, by a commit, a rollback or a change of the schema"
 
 
 def database(client: Client, name: str, is_async: bool) -> Database:
@@ -51,6 +53,8 @@ def perform(database: Database, attempt: Attempt, work: Callable[[Block], Any]) 
                     raise Refused(close)
                 return (yield from transact(database, attempt, work))
             except Exception as error:
+                if attempt.state.databases.leak:
+                    raise
                 if not (marker := (yield from settle(database, attempt, error))):
                     attempt.state.retry.conflict = attempt.work._state.retry.conflict
                     raise
@@ -72,12 +76,14 @@ def transact(database: Database, attempt: Attempt, work: Callable[[Block], Any])
             yield from flush_all(state)
         state.seal()
         yield from database.commit(state.databases.held[database.name], attempt, Marker(False, attempt.marker))
-    except BaseException:
+    except BaseException as error:
         if state.phase != "committed":
             state.phase = "unknown" if state.phase == "committing" else "aborted"
             for fate in state.databases.fates:
                 fate.is_rolled_back = True
         yield from abandon_all(state)
+        if isinstance(held := state.databases.held.get(database.name), LocalHeld) and held.has_leaked(error):
+            attempt.state.databases.leak = f"{database.name}: {LEAKED}"
         if state.phase == "unknown" and (hooks := state.after.events + state.after.hooks):
             database.in_doubt[attempt.claim["key"], int(attempt.claim["local"]["at_millis"])] = hooks
             if len(database.in_doubt) > IN_DOUBT_MAX:

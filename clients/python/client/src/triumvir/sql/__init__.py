@@ -70,6 +70,8 @@ class Sql:
     first: list[str]
     last: list[str]
     rollback: list[str]
+    beginning: int = 1
+    """In MariaDB and MySQL, so many statements at the end of `first` begin the transaction."""
 
 
 def postgres(terms: Terms) -> Sql:

@@ -18,7 +18,7 @@ def isolate(
     statements: sql.Sql, ask: Callable[[str], Steps[str | None]], note: Callable[[str], None], text: str
 ) -> Steps[None]:
     """Begins the empty branch again, because the server accepts an isolation level only before XA START."""
-    (end, rollback, _), start = statements.rollback, statements.first[-1]
+    (end, rollback, _), start = statements.rollback, statements.first[-statements.beginning :]
     before = yield from ask(sql.MYSQL_ROLLBACKS)
     try:
         yield from ask(end)
@@ -26,14 +26,15 @@ def isolate(
         if before is None or before != (yield from ask(sql.MYSQL_ROLLBACKS)):
             # There was work that the package has not seen.
             note(LATE_ISOLATION)
-        yield from ask(text)
-        yield from ask(start)
+        for statement in text, *start:
+            yield from ask(statement)
     except BaseException as error:
         note(FAILED)
         if isinstance(error, Exception):
             # Later statements must not commit by themselves.
             with suppress(Exception):
-                yield from ask(start)
+                for statement in start:
+                    yield from ask(statement)
         raise
 
 
