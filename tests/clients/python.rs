@@ -1,6 +1,7 @@
 //! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
 //! application do.
 
+use triumvir_testkit::is_mysql;
 use triumvir_tests::packages::{pytest, with_mysql, with_mysql_options, with_postgres};
 
 const CONTRACT: &str = "tests/test_contract.py";
@@ -13,9 +14,11 @@ const OUTBOX: &str = "tests/test_outbox.py";
 const CACHES: &str = "tests/test_django_caches.py";
 const CELERY_WORKER: &str = "tests/test_celery_worker.py";
 const FORMER_PRIMARY: &str = "tests/test_former_primary.py";
-const SAGAS: [&str; 3] = [
+const SAGAS: [&str; 5] = [
     "tests/test_sagas.py",
+    "tests/test_saga_control.py",
     "tests/test_saga_faults.py",
+    "tests/test_saga_values.py",
     "tests/test_saga_workers.py",
 ];
 const SAGA_PATHS: [&str; 3] = [
@@ -69,6 +72,22 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         "tests/test_waits.py",
     ];
     with_mysql(pytest(&files)?).await
+}
+
+/// Proves: local steps work on Galera, which has no XA, and a function that commits there is not retried.
+#[tokio::test(flavor = "multi_thread")]
+async fn local_steps_run_on_galera() -> anyhow::Result<()> {
+    if is_mysql() {
+        return Ok(());
+    }
+    let one_node = [
+        "--wsrep-on=on",
+        "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+        "--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:0;gcache.size=1M",
+        "--wsrep-cluster-address=gcomm://",
+        "--binlog-format=row",
+    ];
+    with_mysql_options(pytest(&["tests/test_galera.py"])?, &one_node).await
 }
 
 /// Proves: timeouts leave few sessions at a server that waits for its semi-synchronous replica.

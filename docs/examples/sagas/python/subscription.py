@@ -7,7 +7,7 @@ import sys
 import time
 from datetime import datetime, timedelta
 
-from triumvir import Call, Triumvir
+from triumvir import Call, Triumvir, from_json
 
 subscription = Triumvir().saga("subscription")
 
@@ -32,7 +32,7 @@ def charge(call: Call) -> None:
         return
     print(f"charging month {call.visit}")  # Here, call your provider with the idempotency key `call.key`.
     # The times count from the end of the trial, so a late charge does not move the later ones.
-    trial_ends = datetime.fromisoformat(call.result_of("welcome"))
+    trial_ends = from_json(datetime, call.result_of("welcome"))
     call.wake_at(trial_ends + call.visit * timedelta(days=call.input["period_days"]))
     call.go_to("period")
 

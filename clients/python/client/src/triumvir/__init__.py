@@ -14,6 +14,7 @@
 
 from .aio import AsyncTransaction, AsyncTriumvir
 from .client import Transaction, Triumvir
+from .cluster.conversions import from_json, register_json
 from .errors import AlreadyDone, Conflict, Error, Interrupted, NotPrepared, Refused, Terminated, Unavailable, Unknown
 from .outbox import AsyncOutbox, Outbox
 from .receiving import message_id
@@ -58,6 +59,8 @@ __all__ = [
     "Triumvir",
     "Unavailable",
     "Unknown",
+    "from_json",
     "guarded",
     "message_id",
+    "register_json",
 ]

@@ -7,7 +7,8 @@ from typing import Any
 
 # The code with which the cluster refuses a caller: its token has expired, it is revoked, or it lacks a permission.
 DENIED = "TV0053"
-TOO_OLD = "{} needs feature level 9, and the cluster is below it: upgrade all its replicas"
+NEEDS_LEVEL = "{} needs feature level {}, and the cluster is below it: upgrade all its replicas"
+TOO_OLD = NEEDS_LEVEL.format("{}", 9)
 
 
 class Error(Exception):

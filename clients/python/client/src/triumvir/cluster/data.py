@@ -9,10 +9,10 @@ import re
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
-from decimal import Decimal
 from typing import Any, NamedTuple, Union
 
 from ..errors import Malformed
+from .conversions import plain
 
 Document = dict[str, Any]
 Key = Union[str, int, uuid.UUID]
@@ -27,12 +27,13 @@ LEASE_LEVEL = 8
 VISIT_LEVEL = 9
 # This one adds `took_effect`, the numbers of heartbeats, and the SQL of markers.
 FIELDS_LEVEL = 11
+# This one adds searches, and the policies and pauses of schedules. The results of waits get room of their own.
+DEPLOY_LEVEL = 12
 
 WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 KEY_MAX = 200
 DATA_MAX = 16 * 1024
-DEPTH_MAX = 32
 TIME_MAX = datetime.timedelta(days=36500)
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
 MILLISECOND = datetime.timedelta(milliseconds=1)
@@ -114,42 +115,20 @@ def count(what: str, number: int | None, most: int) -> int | None:
     return number
 
 
-def as_text(value: object) -> str:
-    # As a number, a Decimal would come back as a float.
-    if isinstance(value, (Decimal, uuid.UUID)):
-        return str(value)
-    if isinstance(value, (datetime.date, datetime.time)):
-        return value.isoformat()
-    raise TypeError(f"convert the {type(value).__name__} to text, a number, a list or a dictionary")
-
-
-ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=as_text)
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def written(what: str, value: object, most: int = DATA_MAX) -> str:
     """The JSON of an input, a result or a signal."""
     try:
-        text = ENCODER.encode(value)
+        text = ENCODER.encode(plain(value))
         size = len(text.encode())
-        check_shape(json.loads(text, object_pairs_hook=tuple), 0)
-    except (TypeError, ValueError, RecursionError) as error:
-        raise TypeError(f"{what} is no JSON value: {error}") from None
+    except Exception as error:
+        # A conversion of the application may raise anything.
+        raise TypeError(f"{what} is no JSON value: {error}") from error
     if size > most:
         raise Malformed(f"{what} has {size} bytes, and may have {most}: store it elsewhere, and pass its id")
     return text
-
-
-def check_shape(value: object, depth: int) -> None:
-    """An object comes as a tuple of its pairs."""
-    if depth > DEPTH_MAX:
-        raise ValueError(f"it is nested more than {DEPTH_MAX} levels deep")
-    if isinstance(value, tuple):
-        if len(fields := dict(value)) < len(value):
-            raise ValueError("two keys of a dictionary become the same key in JSON")
-        value = [*fields.values()]
-    if isinstance(value, list):
-        for item in value:
-            check_shape(item, depth + 1)
 
 
 @contextmanager

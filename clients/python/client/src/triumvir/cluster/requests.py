@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import json
-from urllib.parse import quote
+import uuid
+from urllib.parse import quote, urlencode
 
-from ..errors import DENIED, TOO_OLD, Refused, Unknown
+from ..errors import DENIED, NEEDS_LEVEL, Refused, Unknown
 from ..steps import Steps
 from . import released
-from .data import FIELDS_LEVEL, Document, Signal
+from .data import DEPLOY_LEVEL, FIELDS_LEVEL, VISIT_LEVEL, Document, Signal
 from .exchange import Cluster
 from .sending import CHANGING, RENEW_TIMEOUT, Call, Exchange, explain
 
 # For so many seconds a heartbeat is repeated, while its function waits.
 HEARTBEAT_PATIENCE = 1.0
-# The fields of a plan that need feature level 9.
-NEWER_FIELDS = ("history", "at_once", "per_second", "signals", "children")
+# By feature level, the fields of requests that older replicas do not know.
+NEWER_FIELDS = {
+    VISIT_LEVEL: ("history", "at_once", "per_second", "signals", "children"),
+    DEPLOY_LEVEL: ("overlap", "catch_up_millis", "prefix", "newest", "after_millis"),
+}
 
 
 class Requests:
@@ -24,7 +28,7 @@ class Requests:
         self._markers: Document = {}
 
     def start(self, name: str, input: str, txn: str | None) -> Steps[Document]:
-        return self._change("PUT", path(name), f'{{"input":{input},"transaction":{json.dumps(txn)}}}')
+        return self._change("PUT", path(name), f'{{"input":{input},"transaction":{json.dumps(txn)}}}', may_start=True)
 
     def signal(self, signal: Signal, txn: str | None) -> Steps[Document]:
         where = f"{path(signal.saga)}/signals"
@@ -34,16 +38,20 @@ class Requests:
         fields = f'"name":"{signal.name}","value":{signal.value},"id":{json.dumps(signal.id)}'
         start = "" if signal.start is None else f',"start":{{"input":{signal.start}}}'
         bound = "" if txn is None else f',"transaction":"{txn}"'
-        return self._change("POST", where, f"{{{fields}{start}{bound}}}")
+        return self._change("POST", where, f"{{{fields}{start}{bound}}}", may_start=bool(start))
 
     def cancel(self, name: str) -> Steps[Document]:
-        # A second one could undo the saga's successor.
-        where = f"{path(name)}/cancel"
+        # The id keeps a retry from undoing the saga's successor. Released replicas ignore it, so tries do not overlap.
+        where = f"{path(name)}/cancel?id={uuid.uuid4().hex}"
         return self._ask(Exchange("change", "", "{}", self._cluster.patience, path=where, may_overlap=False))
 
     def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
         where = path(name) + waiting(wait)
         return self._ask(Exchange("describe", "", "", patience, method="GET", path=where, wait=wait))
+
+    def find(self, query: Document) -> Steps[Document]:
+        where = f"/v1/sagas?newest=true&ended=true&{urlencode(query, quote_via=quote)}"
+        return self._ask(Exchange("find", "", "", self._cluster.patience, method="GET", path=where), DEPLOY_LEVEL)
 
     def claim(self, kind: str, plan: str, wait: float) -> Steps[Document]:
         """Asks only one replica: between two tries, a worker must see that it is to stop."""
@@ -62,9 +70,17 @@ class Requests:
         where = f"/v1/claims/{kind}/heartbeat"
         return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=where, timeout=timeout))
 
-    def schedule(self, name: str, cron: str, zone: str, input: str) -> Steps[Document]:
-        body = f'{{"cron":{json.dumps(cron)},"zone":{json.dumps(zone)},"input":{input}}}'
-        return self._change("PUT", f"/v1/schedules/{name}", body, "schedule")
+    def schedule(self, name: str, cron: str, zone: str, input: str, policy: Document) -> Steps[Document]:
+        fields = json.dumps({"cron": cron, "zone": zone, **policy})[1:-1]
+        body, where = f'{{{fields},"input":{input}}}', f"/v1/schedules/{name}"
+        exchange = Exchange("schedule", "", body, self._cluster.patience, method="PUT", path=where)
+        return self._ask(exchange, DEPLOY_LEVEL if policy else VISIT_LEVEL)
+
+    def pause_schedule(self, name: str, is_paused: bool) -> Steps[Document]:
+        # A slow try could otherwise arrive after the opposite call.
+        where = f"/v1/schedules/{name}/{'pause' if is_paused else 'resume'}"
+        exchange = Exchange("schedule", "", "{}", self._cluster.patience, path=where, may_overlap=False)
+        return self._ask(exchange, DEPLOY_LEVEL)
 
     def unschedule(self, name: str) -> Steps[Document]:
         return self._change("DELETE", f"/v1/schedules/{name}", "", "schedule")
@@ -80,17 +96,23 @@ class Requests:
             self._markers = (yield from self._ask(exchange)) if level >= FIELDS_LEVEL else released.markers()
         return self._markers
 
-    def _change(self, method: str, path: str, body: str, call: Call = "change") -> Steps[Document]:
-        return self._ask(Exchange(call, "", body, self._cluster.patience, method=method, path=path))
+    def _change(
+        self, method: str, path: str, body: str, call: Call = "change", *, may_start: bool = False
+    ) -> Steps[Document]:
+        return self._ask(
+            Exchange(call, "", body, self._cluster.patience, method=method, path=path, may_start=may_start)
+        )
 
-    def _ask(self, exchange: Exchange) -> Steps[Document]:
+    def _ask(self, exchange: Exchange, level: int = VISIT_LEVEL) -> Steps[Document]:
+        """The error names the feature level `level` if the cluster does not know the request."""
         status, answer = yield from self._cluster.send(exchange)
         if answer.get("code") == DENIED and exchange.in_doubt and exchange.call in CHANGING:
             # It says nothing about an earlier try.
             raise Unknown(f"the change may be made, and the call can be retried: {explain(answer)}", answer)
         if status != 200:
-            is_older = answer.get("reason") in ("unknown-path", "feature-level") or answer.get("field") in NEWER_FIELDS
-            refused = Refused(f"{TOO_OLD.format('this request')}: " * is_older + explain(answer), answer)
+            is_older = answer.get("reason") in ("unknown-path", "feature-level")
+            is_older |= answer.get("field") in NEWER_FIELDS[level]
+            refused = Refused(f"{NEEDS_LEVEL.format('this request', level)}: " * is_older + explain(answer), answer)
             refused._is_in_doubt = exchange.in_doubt
             raise refused
         return answer

@@ -29,6 +29,7 @@ Call = Literal[
     "renew",
     "heartbeat",
     "describe",
+    "find",
     "change",
     "schedule",
     "schedules",
@@ -50,6 +51,7 @@ SIGNS: dict[Call, str] = {
     "claim": "leader",
     "renew": "lost",
     "describe": "state",
+    "find": "sagas",
     "change": "state",
     "heartbeat": "lost",
     "schedule": "schedules",
@@ -95,6 +97,8 @@ class Exchange:
     """For how long it awaits one replica's answer, in place of the usual time."""
     may_overlap: bool = True
     """Whether the next replica is asked, too, while one is slow."""
+    may_start: bool = False
+    """Whether it may start a saga, which then keeps the caller's trace context."""
 
 
 class WrongAddress(NoAnswer):
@@ -114,7 +118,7 @@ class Sending:
         """The addresses at which another server has answered, since the last other result."""
         self.refusal: Reply | None = None
         """It counts only after the open requests have ended."""
-        traced = trace_context() if exchange.call == "commit" else {}
+        traced = trace_context() if exchange.call == "commit" or exchange.may_start else {}
         self.headers = {"Content-Type": "application/json", **traced}
 
     def run(self) -> Steps[Reply]:

@@ -21,7 +21,7 @@ from .arguments import AsyncCall, Context
 from .attempt import Attempt
 from .base import BaseHandle, BaseSaga, End
 from .claims import LEASE, LEASE_MAX
-from .description import SagaDescription, Schedule
+from .description import Overlap, SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
 from .worker import Worker, termination
@@ -92,8 +92,28 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
         await run_async(saga._signal(name, value, id, transaction, input))
         return saga
 
-    async def schedule(self, name: str, cron: str, *, zone: str = "UTC", input: object = None) -> Schedule:
-        return await run_async(self._schedule(name, cron, zone, input))
+    async def find(
+        self, prefix: str = "", *, limit: int = 100, after: SagaDescription | None = None
+    ) -> list[SagaDescription]:
+        return await run_async(self._find(prefix, limit, after))
+
+    async def schedule(
+        self,
+        name: str,
+        cron: str,
+        *,
+        zone: str = "UTC",
+        input: object = None,
+        overlap: Overlap | None = None,
+        catch_up: Duration | None = None,
+    ) -> Schedule:
+        return await run_async(self._schedule(name, cron, zone, input, overlap, catch_up))
+
+    async def pause_schedule(self, name: str) -> None:
+        await run_async(self._pause_schedule(name, is_paused=True))
+
+    async def resume_schedule(self, name: str) -> None:
+        await run_async(self._pause_schedule(name, is_paused=False))
 
     async def unschedule(self, name: str) -> None:
         await run_async(self._unschedule(name))
@@ -158,7 +178,8 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
 
     async def _supervise(self, worker: Worker, slot: TaskSlot, attempt: Attempt) -> None:
         # In a task of its own, a step's `CancelledError` cannot be taken for that of the worker.
-        slot.task = task = asyncio.ensure_future(self._perform(worker, slot, attempt))
+        with attempt.traced():
+            slot.task = task = asyncio.ensure_future(self._perform(worker, slot, attempt))
         try:
             await asyncio.wait([task])
         finally:

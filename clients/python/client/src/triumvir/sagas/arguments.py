@@ -41,6 +41,8 @@ class Context:
         """What an earlier attempt at this visit has left with a heartbeat or with `Later`."""
         self.parent: str | None = claim.get("parent")
         """The name of the saga whose child this one is."""
+        self.traceparent: str | None = claim.get("traceparent") or None
+        """The W3C trace context with which the saga, or the one that has caused it, was started."""
         self._step: str = claim["step"]
         self._results: Document = claim["results"]
         self._choice = attempt.choice

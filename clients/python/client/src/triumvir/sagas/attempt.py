@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import logging
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from typing import Any
 
 from ..cluster import released
-from ..cluster.data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, VISIT_LEVEL, Document, written
+from ..cluster.data import DATA_MAX, DEPLOY_LEVEL, ENCODER, EPOCH, MILLISECOND, VISIT_LEVEL, Document, written
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
 from ..ids import checked_id
 from ..steps import Steps
@@ -32,7 +34,7 @@ HANGING_MAX = 3
 class Attempt:
     def __init__(self, plan: Plan, claim: Document, state: State, is_stopping: Callable[[], bool]) -> None:
         self.claim, self._function = claim, plan.functions[claim["step"], claim["undo"]]
-        self.kind = plan.kind
+        self.kind, self._steps = plan.kind, plan.steps
         self.is_stopping = is_stopping
         """Whether its worker is stopping."""
         self.is_call = plan.steps[claim["step"]]["kind"] == "call"
@@ -103,6 +105,20 @@ class Attempt:
         finally:
             self._turns.end()
 
+    @contextmanager
+    def traced(self) -> Iterator[None]:
+        """Makes the span that has started the saga the current one, if the application uses OpenTelemetry."""
+        if not (self.claim.get("traceparent") and "opentelemetry.trace" in sys.modules):
+            yield
+            return
+        context = import_module("opentelemetry.context")
+        propagator = import_module("opentelemetry.trace.propagation.tracecontext").TraceContextTextMapPropagator()
+        token = context.attach(propagator.extract({"traceparent": self.claim["traceparent"]}, context.get_current()))
+        try:
+            yield
+        finally:
+            context.detach(token)
+
     def call(self, *arguments: object) -> Any:
         if self.overdue:
             raise NotPrepared(self.overdue)
@@ -114,16 +130,13 @@ class Attempt:
         return self._function(*arguments)
 
     def returned(self, result: object) -> None:
-        text = ""
         try:
             text = written("the result", None if self.claim["undo"] else result)
             if self.database is not None and text != "null":
                 self._check_room(text)
             chosen = self.choice.fields()
         except (TypeError, Malformed) as error:
-            if self.is_call and not text:
-                self.state.step.took_effect = f"{type(error).__name__}: {error!s:.200}"
-            self.state.step.has_wrong_result = True
+            self.state.step.note_wrong_result(error)
             raise
         self.state.commit.report = f'{{"result":{text}{chosen}}}'
         self.marker = CHOSEN + self.state.commit.report if chosen else text
@@ -142,7 +155,10 @@ class Attempt:
 
     def _check_room(self, result: str) -> None:
         """The cluster would refuse the result of a local step only after its commit."""
-        others = (value for step, value in self.claim["results"].items() if step != self.claim["step"])
+        free = {self.claim["step"]}
+        if self.state.step.level >= DEPLOY_LEVEL:
+            free.update(name for name, step in self._steps.items() if step["kind"] == "wait")
+        others = (value for step, value in self.claim["results"].items() if step not in free)
         earlier = (one for one in (self.claim["input"], *others) if one is not None)
         size = sum(len(text.encode(errors="replace")) for text in (result, *map(ENCODER.encode, earlier)))
         if size > DATA_MAX:
@@ -155,6 +171,8 @@ class Attempt:
         what = str(self)
         if self.state.phase in ("committed", "unknown"):
             log.warning("%s has the outcome %s", what, self.state.phase, exc_info=error)
+        elif self.state.databases.leak:
+            log.warning("%s has failed: %s", what, self.state.databases.leak, exc_info=error)
         elif self.overdue:
             log.warning("%s is aborted: %s", what, self.overdue)
         elif self.state.step.is_handed_back:

@@ -9,12 +9,25 @@ from collections.abc import Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from ..base import Client
-from ..cluster.data import KEEP, Duration, Key, Signal, saga_name, seconds, signal_id, word, written
+from ..cluster.data import (
+    KEEP,
+    TIME_MAX,
+    Document,
+    Duration,
+    Key,
+    Signal,
+    millis,
+    saga_name,
+    seconds,
+    signal_id,
+    word,
+    written,
+)
 from ..cluster.requests import Requests
 from ..errors import DENIED, Refused, Terminated, Unavailable, Unknown
 from ..steps import Pause, Steps
 from ..transactions.branches import Branches
-from .description import SagaDescription, Schedule, described, scheduled
+from .description import Overlap, SagaDescription, Schedule, described, scheduled
 from .plan import REFUSE, Plan
 
 C = TypeVar("C", bound=Client)
@@ -73,15 +86,34 @@ class BaseSaga(Generic[C]):
         else:
             yield from self._client._sagas.start(saga_name(kind, key), written("the input", input), None)
 
-    def _schedule(self, name: str, cron: str, zone: str, input: object) -> Steps[Schedule]:
+    def _find(self, prefix: str, limit: int, after: SagaDescription | None) -> Steps[list[SagaDescription]]:
+        if not isinstance(prefix, str):
+            raise TypeError(f"`prefix` is text: {prefix!r:.80}")
+        query = {"kind": self._plan.kind, "prefix": "".join(prefix), "limit": limit}
+        if after is not None:
+            if not isinstance(after, SagaDescription) or after.started_millis is None:
+                raise TypeError(f"`after` is the last description that `find` has returned: {after!r:.80}")
+            query.update(after=after.name, after_millis=after.started_millis)
+        answer = yield from self._client._sagas.find(query)
+        return [described(one) for one in answer["sagas"]]
+
+    def _schedule(
+        self, name: str, cron: str, zone: str, input: object, overlap: Overlap | None, catch_up: Duration | None
+    ) -> Steps[Schedule]:
         if not (isinstance(cron, str) and isinstance(zone, str)):
             raise TypeError(
                 f"a cron expression and a zone are text, such as '30 2 * * *' and 'UTC': {cron!r}, {zone!r}"
             )
         own = self._schedule_name(name)
-        answer = yield from self._client._sagas.schedule(own, cron, zone, written("the input", input))
+        given: Document = {"overlap": overlap, "catch_up_millis": millis("`catch_up`", catch_up, TIME_MAX)}
+        policy = {field: value for field, value in given.items() if value is not None}
+        answer = yield from self._client._sagas.schedule(own, cron, zone, written("the input", input), policy)
         # Somebody may have removed it before the answer was made.
-        return next((one for one in scheduled(answer) if one.name == own), Schedule(own, cron, zone, input))
+        declared = Schedule(own, cron, zone, input, **policy)
+        return next((one for one in scheduled(answer) if one.name == own), declared)
+
+    def _pause_schedule(self, name: str, *, is_paused: bool) -> Steps[None]:
+        yield from self._client._sagas.pause_schedule(self._schedule_name(name), is_paused)
 
     def _unschedule(self, name: str) -> Steps[None]:
         yield from self._client._sagas.unschedule(self._schedule_name(name))

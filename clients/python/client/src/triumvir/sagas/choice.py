@@ -83,5 +83,7 @@ class Choice:
                 raise TypeError(f"a compensation cannot call `{method}`: the saga goes back the way that it has come")
             yield
         except Exception as error:
-            self._mistake, self._state.step.has_wrong_result = error, self._state.step.level >= VISIT_LEVEL
+            self._mistake = error
+            if self._state.step.level >= VISIT_LEVEL:
+                self._state.step.note_wrong_result(error)
             raise

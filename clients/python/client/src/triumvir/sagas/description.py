@@ -8,6 +8,8 @@ from typing import Any, Literal
 from ..cluster import released
 from ..cluster.data import Document
 
+Overlap = Literal["allow", "skip", "wait"]
+
 
 @dataclass(frozen=True)
 class FailedAttempt:
@@ -53,6 +55,15 @@ class Schedule:
     input: Any = None
     next_millis: int | None = None
     """Its next time, in milliseconds since the Unix epoch."""
+    overlap: Overlap = "allow"
+    """What happens to a time while an earlier saga of this schedule is open."""
+    catch_up_millis: int | None = None
+    """A time is left out if its saga would start later than this."""
+    paused: bool = False
+    last: str | None = None
+    """The saga that it has started last, unless it allows overlap."""
+    left_out_millis: int | None = None
+    """When it last left out a time."""
 
 
 @dataclass(frozen=True)
@@ -90,6 +101,16 @@ class SagaDescription:
     children: list[Child] = field(default_factory=list)
     took_effect: bool = False
     """Whether it is stuck at a step that has taken effect, although its result is not recorded."""
+    cancel: Literal["accepted", "uncertain", "too-late"] | None = None
+    """What has become of the last cancel. It is uncertain while a step that cannot be compensated may succeed."""
+    started_millis: int | None = None
+    ended_millis: int | None = None
+    unserved: bool = False
+    """Whether its step is due, but no running worker can serve it."""
+    other_plan: bool = False
+    """Whether it is unserved because the workers that have its step have other paths."""
+    throttled: bool = False
+    """Whether `at_once` or `per_second` holds its step back."""
 
 
 def known(kind: type, answer: Document) -> Document:

@@ -23,7 +23,7 @@ from .arguments import Call, Context
 from .attempt import Attempt
 from .base import BaseHandle, BaseSaga, End
 from .claims import LEASE, LEASE_MAX
-from .description import SagaDescription, Schedule
+from .description import Overlap, SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
 from .worker import Worker, termination
@@ -70,7 +70,7 @@ class SagaHandle(BaseHandle[Triumvir]):
         return run(self._signal(name, value, id, transaction))
 
     def cancel(self) -> SagaDescription:
-        """Undoes it, unless the running attempt takes it past its pivot. After the pivot, raises `Refused`."""
+        """Undoes it, or raises `Refused` if it is too late. The answer's `cancel` says whether that is certain."""
         return run(self._cancel())
 
 
@@ -109,9 +109,40 @@ class Saga(BaseSaga[Triumvir]):
         run(saga._signal(name, value, id, transaction, input))
         return saga
 
-    def schedule(self, name: str, cron: str, *, zone: str = "UTC", input: object = None) -> Schedule:
-        """Lets the cluster start one saga for each time of `cron`. To declare the same again changes nothing."""
-        return run(self._schedule(name, cron, zone, input))
+    def find(
+        self, prefix: str = "", *, limit: int = 100, after: SagaDescription | None = None
+    ) -> list[SagaDescription]:
+        """Returns the sagas whose keys begin with `prefix`, newest first, also ended ones, without their values.
+
+        For the next page, pass the last one as `after`.
+        """
+        return run(self._find(prefix, limit, after))
+
+    def schedule(
+        self,
+        name: str,
+        cron: str,
+        *,
+        zone: str = "UTC",
+        input: object = None,
+        overlap: Overlap | None = None,
+        catch_up: Duration | None = None,
+    ) -> Schedule:
+        """Lets the cluster start one saga for each time of `cron`. To declare the same again changes nothing.
+
+        - `overlap`: while its earlier saga is open, `"skip"` leaves a time out, `"wait"` delays it, and `"allow"`
+          starts its saga all the same. By default a schedule keeps its policy, and a new one allows overlap.
+        - `catch_up`: a time is left out if its saga would start later than this, as after an outage.
+        """
+        return run(self._schedule(name, cron, zone, input, overlap, catch_up))
+
+    def pause_schedule(self, name: str) -> None:
+        """The schedule starts no sagas until it is resumed, even if it is declared again."""
+        run(self._pause_schedule(name, is_paused=True))
+
+    def resume_schedule(self, name: str) -> None:
+        """The schedule's times count from now again. Those of the pause are left out."""
+        run(self._pause_schedule(name, is_paused=False))
 
     def unschedule(self, name: str) -> None:
         """Removes a schedule, if it exists. The sagas that it has started go on."""
@@ -192,7 +223,7 @@ class Saga(BaseSaga[Triumvir]):
             with block._entered() as handle, watching_django(attempt, handle):
                 attempt.returned(finished(attempt.call(Step(client, attempt), handle)))
 
-        with client._calling_hooks(attempt.work), attempt.ending_turn():
+        with attempt.traced(), client._calling_hooks(attempt.work), attempt.ending_turn():
             try:
                 with client._committing(attempt.transaction):
                     if attempt.database is not None:

@@ -155,6 +155,12 @@ class SagaStep:
     took_effect: str | None = None
     """Why the result cannot be recorded, if the step has taken effect nevertheless."""
 
+    def note_wrong_result(self, error: Exception) -> None:
+        """The result or the choice cannot be sent. Unlike a transaction, a call keeps the effect that it has had."""
+        self.has_wrong_result = True
+        if self.is_call:
+            self.took_effect = f"{type(error).__name__}: {error!s:.200}"
+
 
 @dataclass
 class Callbacks:

@@ -40,6 +40,7 @@ from .. import plain as plain
 from ..held import KeptHeld
 from ..kept import KeptWork, Waiting
 from ..local import KeptDatabase
+from .refusals import refuse_feature
 from .relay import Relay, Row
 from .sagas import Sagas
 
@@ -288,10 +289,7 @@ class Fake(KeptWork):
 
 
 def refuse_newer(_: Cluster, exchange: Exchange) -> NoReturn:
-    raise NotImplementedError(
-        f"the fake does not know {exchange.method} {exchange.path or exchange.call}, and gets no new features: use "
-        "`triumvir.testing.TestServer`, or the fixture triumvir_server"
-    )
+    refuse_feature(f"{exchange.method} {exchange.path or exchange.call}")
 
 
 def identify(cluster: Cluster) -> Steps[str]:

@@ -11,5 +11,12 @@ TOO_LARGE, MALFORMED, UNKNOWN, CONFLICT, NOT_NOW = "TV0011", "TV0012", "TV0063",
 NO_ROOM = f"input, results and signals have {DATA_MAX} bytes together at most"
 
 
+def refuse_feature(what: str) -> NoReturn:
+    raise NotImplementedError(
+        f"the fake does not know {what}, and gets no new features: use `triumvir.testing.TestServer`, or the fixture "
+        "triumvir_server"
+    )
+
+
 def refuse(name: str, why: str, code: str = CONFLICT) -> NoReturn:
     raise Refused(f"{name}: {why} ({code})", {"code": code, "detail": why, "retry": "no"})

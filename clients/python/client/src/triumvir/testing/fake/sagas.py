@@ -20,7 +20,7 @@ from ...steps import Pause, Steps
 from ...transactions.branches import Branches
 from .course import Course
 from .plans import Plans
-from .refusals import NO_ROOM, TOO_LARGE, UNKNOWN, refuse
+from .refusals import NO_ROOM, TOO_LARGE, UNKNOWN, refuse, refuse_feature
 from .schedules import Schedules
 
 POLL = 0.005
@@ -142,7 +142,9 @@ class Sagas:
         with self._now() as now:
             return course.beat(progress, now) if (course := self._attempted(attempt)) else {"lost": True}
 
-    def schedule(self, name: str, cron: str, zone: str, input: str) -> Steps[Document]:
+    def schedule(self, name: str, cron: str, zone: str, input: str, policy: Document) -> Steps[Document]:
+        if policy:
+            refuse_feature("`overlap` and `catch_up`")
         with self._lock:
             self._schedules.put(name, cron, zone, input)
         return self.schedules(name.partition("/")[0])
