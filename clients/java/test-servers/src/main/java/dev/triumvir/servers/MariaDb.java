@@ -1,6 +1,7 @@
 package dev.triumvir.servers;
 
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
 import javax.sql.XADataSource;
 import org.mariadb.jdbc.MariaDbDataSource;
@@ -11,12 +12,25 @@ public final class MariaDb extends Database {
 
     private MariaDb(List<String> options) {
         super("mariadb");
-        this.options = options;
+        this.options = new ArrayList<>(options);
     }
 
     /** Starts a server with more options, such as {@code --innodb-lock-wait-timeout=5}. */
     public static MariaDb start(String... options) {
         return started(new MariaDb(List.of(options)));
+    }
+
+    /** Starts a Galera cluster with one member. It needs Debian's package galera-4. */
+    public static MariaDb startGalera() {
+        var server = new MariaDb(List.of(
+                "--wsrep-on=on",
+                "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+                "--wsrep-cluster-address=gcomm://",
+                "--wsrep-node-address=127.0.0.1",
+                "--binlog-format=row"));
+        String group = server.anotherPort().address();
+        server.options.add("--wsrep-provider-options=gmcast.listen_addr=tcp://" + group + ";gcache.size=1M");
+        return started(server);
     }
 
     @Override

@@ -2,6 +2,7 @@ package dev.triumvir.spring;
 
 import dev.triumvir.spring.internal.guard.EnlistmentCheck;
 import dev.triumvir.spring.internal.guard.Sources;
+import dev.triumvir.spring.internal.observe.AttemptSpans;
 import dev.triumvir.spring.internal.observe.HealthRegistrar;
 import dev.triumvir.spring.internal.observe.TraceParent;
 import dev.triumvir.spring.internal.observe.TriumvirMetrics;
@@ -174,8 +175,8 @@ public final class TriumvirAutoConfiguration {
     static class Tracing {
         @Bean
         Extra triumvirTraceParent(ObjectProvider<Tracer> tracer) {
-            return builder -> builder.traceparent(
-                    new TraceParent(SingletonSupplier.of(() -> tracer.getIfUnique(() -> Tracer.NOOP))));
+            SingletonSupplier<Tracer> found = SingletonSupplier.of(() -> tracer.getIfUnique(() -> Tracer.NOOP));
+            return builder -> builder.traceparent(new TraceParent(found)).attemptTracer(new AttemptSpans(found));
         }
     }
 }

@@ -7,7 +7,6 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Collections;
 import java.util.LinkedHashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -22,21 +21,25 @@ import java.util.stream.Stream;
  * the exception.
  */
 public final class Attempt {
-    /** For the input, the results and the signals of a saga together. */
+    /** For the input of a saga and the results of its steps together. */
     private static final int DATA_BYTES_MAX = SagaValues.BYTES_MAX;
 
     private final Run run;
     private final Json claimed;
+    private final SagaBuilder.Plan plan;
     private final boolean isCall;
+    private final boolean isLocal;
     private final Choice choice;
     private final Instant now;
     private volatile Object result;
 
-    Attempt(Run run, boolean isCall, List<String> steps) {
+    Attempt(Run run, SagaBuilder.Code code, SagaBuilder.Plan plan) {
         this.run = run;
-        this.isCall = isCall;
+        this.plan = plan;
+        isCall = code.isCall();
+        isLocal = code.isLocal();
         claimed = run.claimed;
-        choice = new Choice(run, steps);
+        choice = new Choice(run, plan.steps(), isCall);
         now = claimed.number("now_millis") > 0 ? Instant.ofEpochMilli(claimed.number("now_millis")) : Instant.now();
     }
 
@@ -49,6 +52,11 @@ public final class Attempt {
     /** If the saga is a child, its parent's {@code KIND/KEY}. */
     public Optional<String> parent() {
         return claimed.optionalText("parent");
+    }
+
+    /** The W3C trace context with which the saga, or the one that has caused it, was started, if it was sampled. */
+    public Optional<String> traceparent() {
+        return claimed.optionalText("traceparent");
     }
 
     /** How often the saga has come to this step, from 1. In a compensation, the visit that it undoes. */
@@ -99,6 +107,11 @@ public final class Attempt {
         return claimed.fields().get("input");
     }
 
+    /** The saga's input, as {@link SagaJson#read} converts it. */
+    public <T> T input(Class<T> type) {
+        return SagaJson.read(input(), type);
+    }
+
     /**
      * A field of the saga's input.
      *
@@ -119,6 +132,11 @@ public final class Attempt {
                     + " may not have had its effect: ask isGivenUp, and undo what was done under stepKey");
         }
         return required("results", step, "the saga has not done a step ");
+    }
+
+    /** The same, as {@link SagaJson#read} converts it. */
+    public <T> T resultOf(String step, Class<T> type) {
+        return SagaJson.read(resultOf(step), type);
     }
 
     /** Whether {@link #resultOf} has a result for that step, which may be null. A branch can leave a step out. */
@@ -213,7 +231,7 @@ public final class Attempt {
         return step;
     }
 
-    /** The cluster has the last word, because it also counts the signals that have come early. */
+    /** The cluster has the last word, because an attempt does not show all that it counts. */
     private Object checkedResult() {
         Object value = result;
         if (value == null || claimed.is("undo", true)) {
@@ -221,6 +239,10 @@ public final class Attempt {
         }
         var others = new LinkedHashMap<Object, Object>(claimed.object("results").fields());
         others.remove(claimed.text("step"));
+        if (run.hasLevel12()) {
+            // A step that this worker lacks may be a wait. A local step counts it, because it commits before it asks.
+            others.keySet().removeIf(step -> !plan.code().containsKey(step) && (!isLocal || plan.isWait(step)));
+        }
         int taken = Stream.concat(Stream.of(input()), others.values().stream())
                 .filter(Objects::nonNull)
                 .mapToInt(Json::leastBytes)

@@ -100,7 +100,7 @@ record AttemptFailure(Throwable caught) {
             Object step = run.hasLevel11() ? Map.of("took_effect", reason()) : Released.tookEffectStep(reason());
             return Map.of("step", step, "traceback", traceback);
         }
-        boolean isFatal = Failures.anyCause(caught, BadResult.class::isInstance)
+        boolean isFatal = Failures.anyCause(caught, cause -> cause instanceof BadResult || cause instanceof Failures.Leak)
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
         return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", traceback);
     }

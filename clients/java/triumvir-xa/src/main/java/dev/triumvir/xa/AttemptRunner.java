@@ -2,6 +2,7 @@ package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Cluster.Decision;
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.cluster.Traces;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.saga.Crew;
 import dev.triumvir.xa.internal.saga.Run;
@@ -21,6 +22,9 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
 
     @Override
     public Json run(Run run, int hanging, Supplier<Optional<Object>> next) {
+        String name = (run.claimed.is("undo", true) ? "undo " : "") + plan.kind() + "/" + run.claimed.text("step");
+        AutoCloseable trace =
+                Traces.enter(triumvir.coordinator().settings.attemptTracer(), name, run.claimed.text("traceparent"));
         try {
             SagaBuilder.Code code = plan.code().get(run.claimed.text("step"));
             if (code.isLocal() == run.claimed.object("local").fields().isEmpty()) {
@@ -40,6 +44,8 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
             });
         } catch (Throwable e) {
             abort(run, new AttemptFailure(e));
+        } finally {
+            Log.quietly(trace::close);
         }
         return Json.EMPTY;
     }
@@ -81,7 +87,7 @@ record AttemptRunner(Triumvir triumvir, SagaBuilder.Plan plan, Transactor transa
                     + " more. Its log has their stacks");
         }
         Saga.Action action = run.claimed.is("undo", true) ? code.undo() : code.action();
-        var attempt = new Attempt(run, code.isCall(), plan.steps());
+        var attempt = new Attempt(run, code, plan);
         try {
             action.run(attempt);
         } catch (Throwable e) {

@@ -17,6 +17,9 @@ final class Choice {
 
     private final Run run;
     private final List<String> steps;
+    /** The work of a call does not roll back after a wrong choice. */
+    private final boolean isCall;
+
     private final Map<String, Object> children = new LinkedHashMap<>();
     private Map<String, Object> next = Map.of();
     private Map<String, Object> timer = Map.of();
@@ -24,8 +27,9 @@ final class Choice {
     /** If the application's code catches it, the saga must still not take another path than was meant. */
     private RuntimeException mistake;
 
-    Choice(Run run, List<String> steps) {
+    Choice(Run run, List<String> steps, boolean isCall) {
         this.run = run;
+        this.isCall = isCall;
         this.steps = steps;
     }
 
@@ -81,7 +85,7 @@ final class Choice {
             throw mistake;
         }
         if (next.containsKey("end") && !timer.isEmpty()) {
-            throw new BadResult("a step that ends its saga cannot set a timer, because no step follows");
+            throw new BadResult("a step that ends its saga cannot set a timer, because no step follows", isCall);
         }
         var fields = new LinkedHashMap<String, Object>(next);
         fields.putAll(timer);
@@ -99,7 +103,7 @@ final class Choice {
             run.checkVisits(method);
             change.run();
         } catch (IllegalArgumentException e) {
-            throw remember(new BadResult(method + ": " + e.getMessage()));
+            throw remember(new BadResult(method + ": " + e.getMessage(), isCall));
         } catch (IllegalStateException e) {
             throw remember(e);
         }

@@ -29,8 +29,8 @@ import java.util.function.Supplier;
  * connection.commit();
  * }</pre>
  *
- * <p>Each call writes one row. Its values are as for {@link Triumvir#add}. For a row that no cluster would deliver, it
- * writes nothing, and throws {@link IllegalArgumentException}.
+ * <p>Each call writes one row. Its values are as for {@link Triumvir#add}, or for a saga as in {@link SagaJson}. For a
+ * row that no cluster would deliver, it writes nothing, and throws {@link IllegalArgumentException}.
  */
 public final class Outbox {
     private static final int PART_BYTES_MAX = 2 << 20;

@@ -6,6 +6,7 @@ import dev.triumvir.xa.internal.cluster.SagaCalls;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.support.Log;
 import java.time.Duration;
+import java.time.Instant;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.HashMap;
@@ -21,7 +22,7 @@ import java.util.concurrent.TimeoutException;
  * One kind of saga, from {@link Triumvir#saga}. Each saga of the kind has a business key of 1 to 200 bytes. All threads
  * can share this object. With the Spring Boot starter, a bean of this type runs its workers.
  *
- * <p>Inputs, results and signals are values as for {@link Triumvir#add}. They come back as {@code Map}, {@code List},
+ * <p>Inputs, results and signals are the values of {@link SagaJson}. They come back as {@code Map}, {@code List},
  * {@code String}, {@code Boolean}, {@code Number} or null. A fraction is a {@code BigDecimal}.
  *
  * <p>Calls to the cluster are idempotent. They throw {@link SagaException} if it refuses or does not answer.
@@ -127,9 +128,14 @@ public final class Saga {
         }
     }
 
-    /** Undoes a saga, unless it gets past its pivot. It is not part of the thread's transaction. */
+    /**
+     * Undoes a saga. {@link SagaStatus#cancel} says whether a step can still prevent that. It is not part of the
+     * thread's transaction. Its own retries cannot reach the saga's successor, but a second call can.
+     *
+     * @throws SagaException with the code TV0064 if it comes too late
+     */
     public SagaStatus cancel(String key) {
-        return new SagaStatus(calls.change("POST", path(key) + "/cancel", Map.of()));
+        return new SagaStatus(calls.change("POST", path(key) + "/cancel?id=" + UUID.randomUUID(), Map.of()));
     }
 
     /** Reads a saga. Empty if it was never started, or is forgotten. */
@@ -142,6 +148,26 @@ public final class Saga {
             }
             throw e;
         }
+    }
+
+    /**
+     * Finds the sagas whose keys begin with a prefix, which may be empty. The newest is the first, and those that have
+     * ended are included. It needs feature level 12.
+     *
+     * @param limit how many it returns at most, from 1 to 1,000
+     */
+    public List<SagaStatus> search(String prefix, int limit) {
+        return search(prefix, limit, null);
+    }
+
+    /** The next page of a search: {@code after} is the last saga of the page before, or null for the first page. */
+    public List<SagaStatus> search(String prefix, int limit, SagaStatus after) {
+        String query = "kind=" + kind() + "&prefix=" + SagaCalls.encode(prefix) + "&newest=true&ended=true&limit=" + limit;
+        if (after != null) {
+            long millis = after.started().orElse(Instant.EPOCH).toEpochMilli();
+            query += "&after=" + SagaCalls.encode(after.name()) + "&after_millis=" + millis;
+        }
+        return calls.list(query).stream().map(SagaStatus::new).toList();
     }
 
     /**
@@ -200,11 +226,24 @@ public final class Saga {
      * @param zone a region such as {@code Europe/Berlin}, or UTC
      */
     public void schedule(String name, String cron, ZoneId zone, Object input) {
-        var body = new HashMap<String, Object>();
+        schedule(name, cron, ScheduleOptions.in(zone).withInput(input));
+    }
+
+    /** The same with options, such as a policy for overlap and a limit on catching up. */
+    public void schedule(String name, String cron, ScheduleOptions options) {
+        Map<String, Object> body = options.fields();
         body.put("cron", Objects.requireNonNull(cron, "cron"));
-        body.put("zone", zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId());
-        body.put("input", Parts.value(input));
         calls.schedules("PUT", scheduleName(name), body);
+    }
+
+    /** Lets a schedule start no sagas until {@link #resumeSchedule}, even if it is declared again. It needs feature level 12. */
+    public void pauseSchedule(String name) {
+        calls.schedules("POST", scheduleName(name) + "/pause", Map.of());
+    }
+
+    /** Ends the pause of a schedule. The times within the pause get no sagas. */
+    public void resumeSchedule(String name) {
+        calls.schedules("POST", scheduleName(name) + "/resume", Map.of());
     }
 
     /** Removes a schedule if it exists. The sagas that it has started go on. */

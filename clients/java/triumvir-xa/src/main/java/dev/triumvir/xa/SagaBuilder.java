@@ -44,7 +44,12 @@ public final class SagaBuilder {
 
     /** What was declared. {@code claim} is what a claim says about it. */
     record Plan(
-            String kind, Map<?, ?> claim, List<String> steps, Map<String, Code> code, int threads, Duration lease) {}
+            String kind, Map<?, ?> claim, List<String> steps, Map<String, Code> code, int threads, Duration lease) {
+        /** Whether it declares this step as a wait or a join. */
+        boolean isWait(Object name) {
+            return new Json(claim).objects("steps").stream().anyMatch(one -> one.is("name", name) && one.is("kind", "wait"));
+        }
+    }
 
     private final Triumvir triumvir;
     private final String kind;

@@ -2,7 +2,7 @@ package dev.triumvir.xa;
 
 import java.util.Optional;
 
-/** The cluster has refused a call about a saga, or has not answered it. A retry is always safe. */
+/** The cluster has refused a call about a saga, or has not answered it. A retry is safe, but see {@link Saga#cancel}. */
 public final class SagaException extends RuntimeException {
     private static final long serialVersionUID = 1;
 

@@ -2,7 +2,7 @@ package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Json;
 import dev.triumvir.xa.internal.cluster.Released;
-import java.util.Arrays;
+import java.time.Instant;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -49,6 +49,18 @@ public final class SagaStatus {
         UNKNOWN
     }
 
+    /** What has become of a cancel. */
+    public enum Cancel {
+        /** The saga is undone, or will be. */
+        ACCEPTED,
+        /** A step has begun that cannot be compensated. If it is the pivot or the last, and succeeds, it is too late. */
+        UNCERTAIN,
+        /** The cancel does not undo the saga. */
+        TOO_LATE,
+        /** An answer of a later version of the cluster. */
+        UNKNOWN
+    }
+
     /**
      * A child of the saga.
      *
@@ -86,6 +98,16 @@ public final class SagaStatus {
     /** Whether it is done, undone or terminated. */
     public boolean hasEnded() {
         return state() == State.DONE || state() == State.UNDONE || state() == State.TERMINATED;
+    }
+
+    /** When it was started. */
+    public Optional<Instant> started() {
+        return saga.positive("started_millis").map(Instant::ofEpochMilli);
+    }
+
+    /** What has become of the last cancel. Empty if there was none, and below feature level 12. */
+    public Optional<Cancel> cancel() {
+        return saga.constant("cancel", Cancel.UNKNOWN);
     }
 
     /** The current step. */
@@ -178,10 +200,7 @@ public final class SagaStatus {
     }
 
     private static <E extends Enum<E>> E stateOf(Json described, E unknown) {
-        return Arrays.stream(unknown.getDeclaringClass().getEnumConstants())
-                .filter(state -> state.name().equalsIgnoreCase(described.text("state")))
-                .findAny()
-                .orElse(unknown);
+        return described.constant("state", unknown).orElse(unknown);
     }
 
     private Optional<String> text(String field) {

@@ -1,12 +1,25 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Json;
+import java.time.Duration;
 import java.time.Instant;
 import java.time.ZoneId;
 import java.util.Optional;
 
 /** A schedule as the cluster has stored it, from {@link Saga#schedules}. */
 public final class Schedule {
+    /** What happens to a time while an earlier saga of the schedule is open. */
+    public enum Overlap {
+        /** Its saga starts all the same. */
+        ALLOW,
+        /** The time is left out. */
+        SKIP,
+        /** Its saga starts when the earlier one has ended. */
+        WAIT,
+        /** A policy of a later version of the cluster. It cannot be declared. */
+        UNKNOWN
+    }
+
     private final Json schedule;
 
     Schedule(Json schedule) {
@@ -35,7 +48,32 @@ public final class Schedule {
 
     /** When it starts its next saga, if it ever does. */
     public Optional<Instant> next() {
-        return Optional.of(schedule.number("next_millis")).filter(millis -> millis > 0).map(Instant::ofEpochMilli);
+        return schedule.positive("next_millis").map(Instant::ofEpochMilli);
+    }
+
+    /** Its policy for overlap. */
+    public Overlap overlap() {
+        return schedule.constant("overlap", Overlap.UNKNOWN).orElse(Overlap.ALLOW);
+    }
+
+    /** How late a saga may start, if there is a limit. */
+    public Optional<Duration> catchUp() {
+        return schedule.positive("catch_up_millis").map(Duration::ofMillis);
+    }
+
+    /** Whether it is {@linkplain Saga#pauseSchedule paused}. */
+    public boolean isPaused() {
+        return schedule.is("paused", true);
+    }
+
+    /** The name of the saga that it has started last, unless it allows overlap. */
+    public Optional<String> last() {
+        return schedule.optionalText("last");
+    }
+
+    /** When it last left out a time. */
+    public Optional<Instant> leftOut() {
+        return schedule.positive("left_out_millis").map(Instant::ofEpochMilli);
     }
 
     @Override

@@ -283,6 +283,7 @@ public final class Triumvir implements AutoCloseable {
         private Enlister enlister;
         private Listener listener = new Listener() {};
         private Supplier<String> traceparent = () -> null;
+        private AttemptTracer attemptTracer = (name, parent) -> () -> {};
 
         private Builder() {}
 
@@ -368,10 +369,17 @@ public final class Triumvir implements AutoCloseable {
         }
 
         /**
-         * Supplies the W3C {@code traceparent} of the committing thread, or null. The commit appears below that span.
+         * Supplies the W3C {@code traceparent} of the calling thread, or null. A commit appears below that span, and a
+         * saga that the thread starts hands it to its attempts.
          */
         public Builder traceparent(Supplier<String> traceparent) {
             this.traceparent = Objects.requireNonNull(traceparent, "traceparent");
+            return this;
+        }
+
+        /** Runs the attempts of each saga in the trace context of its start. */
+        public Builder attemptTracer(AttemptTracer tracer) {
+            attemptTracer = Objects.requireNonNull(tracer, "tracer");
             return this;
         }
 
@@ -395,7 +403,8 @@ public final class Triumvir implements AutoCloseable {
                     scanInterval,
                     owedInterval,
                     listener,
-                    traceparent);
+                    traceparent,
+                    attemptTracer);
             return new Triumvir(new Coordinator(settings, addresses, new TestSteps(replicas)), enlister);
         }
 

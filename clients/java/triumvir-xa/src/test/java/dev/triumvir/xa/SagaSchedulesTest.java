@@ -4,7 +4,9 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.triumvir.junit.internal.Await;
+import java.time.Duration;
 import java.time.ZoneId;
+import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -39,6 +41,30 @@ class SagaSchedulesTest extends SagaScenario {
         saga.unschedule("tick");
         assertThat(saga.schedules()).isEmpty();
         assertThatThrownBy(() -> saga.schedule("wrong", "at noon")).isInstanceOf(SagaException.class);
+    }
+
+    @Test
+    void aScheduleSkipsTimesAndKeepsItsPause() {
+        Saga saga = work(declare().waitFor("go"));
+        var options = ScheduleOptions.in(ZoneOffset.UTC).withOverlap(Schedule.Overlap.SKIP).withCatchUp(LONG);
+        saga.schedule("tick", "* * * * * *", options);
+        Await.until("a time that is left out", () -> saga.schedules().get(0).leftOut().isPresent());
+        saga.pauseSchedule("tick");
+        saga.schedule("tick", "* * * * * *");
+
+        Schedule paused = saga.schedules().get(0);
+        assertThat(paused.isPaused()).isTrue();
+        assertThat(paused.overlap()).isEqualTo(Schedule.Overlap.SKIP);
+        assertThat(paused.catchUp()).contains(LONG);
+        String last = paused.last().orElseThrow();
+        assertThat(saga.search("tick", 10)).map(SagaStatus::name).containsExactly(last);
+        saga.signal(last.substring(last.indexOf('/') + 1), "go", null);
+        saga.resumeSchedule("tick");
+        Await.until("the next saga", () -> saga.search("tick", 10).size() == 2);
+        saga.unschedule("tick");
+        assertThatThrownBy(() -> saga.pauseSchedule("tick")).isInstanceOf(SagaException.class);
+        assertThatThrownBy(() -> saga.schedule("tick", "* * * * *", options.withCatchUp(Duration.ZERO)))
+                .isInstanceOf(SagaException.class);
     }
 
     @ParameterizedTest

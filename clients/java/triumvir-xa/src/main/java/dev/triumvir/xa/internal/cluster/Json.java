@@ -11,6 +11,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.math.BigDecimal;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -42,6 +43,18 @@ public record Json(Map<?, ?> fields) {
 
     public long number(String name) {
         return fields.get(name) instanceof Number number ? number.longValue() : 0;
+    }
+
+    public Optional<Long> positive(String name) {
+        return Optional.of(number(name)).filter(number -> number > 0);
+    }
+
+    /** The constant for a word such as {@code too-late}. */
+    public <E extends Enum<E>> Optional<E> constant(String name, E unknown) {
+        return optionalText(name).map(word -> Arrays.stream(unknown.getDeclaringClass().getEnumConstants())
+                .filter(constant -> constant.name().equalsIgnoreCase(word.replace('-', '_')))
+                .findAny()
+                .orElse(unknown));
     }
 
     public Json object(String name) {

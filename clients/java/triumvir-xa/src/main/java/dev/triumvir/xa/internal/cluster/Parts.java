@@ -38,19 +38,19 @@ public final class Parts {
         if (part.isEmpty() || part.containsKey("at")) {
             throw new IllegalArgumentException("the part for " + participant + " must have fields, and no field 'at'");
         }
-        return copy(part, 0);
+        return copy(part);
     }
 
-    /** The same for the input, a result or a signal of a saga. */
+    /** The same for the input, a result or a signal of a saga, which can have more types. */
     public static Object value(Object value) {
-        Object copy = copyValue(value, 0);
+        Object copy = copyValue(value, 0, true);
         checkForSaga(copy, 0);
         return copy;
     }
 
     /** Copies a document whose values are checked already. */
     public static Map<String, Object> copy(Map<?, ?> map) {
-        return copy(map, 0);
+        return copy(map, 0, false);
     }
 
     /** Adds the result of {@link #checked}. */
@@ -91,21 +91,22 @@ public final class Parts {
         }
     }
 
-    private static Map<String, Object> copy(Map<?, ?> map, int depth) {
+    private static Map<String, Object> copy(Map<?, ?> map, int depth, boolean isOfSaga) {
         var copy = new LinkedHashMap<String, Object>();
         map.forEach((key, value) -> {
-            if (!(copyValue(key, depth + 1) instanceof String name)) {
+            if (!(copyValue(key, depth + 1, isOfSaga) instanceof String name)) {
                 throw new IllegalArgumentException("the keys of a map must be text");
             }
             if (copy.containsKey(name)) {
                 throw new IllegalArgumentException("two keys of a map have the same text");
             }
-            copy.put(name, copyValue(value, depth + 1));
+            copy.put(name, copyValue(value, depth + 1, isOfSaga));
         });
         return copy;
     }
 
-    private static Object copyValue(Object value, int depth) {
+    private static Object copyValue(Object given, int depth, boolean isOfSaga) {
+        Object value = isOfSaga ? Conversions.encode(given) : given;
         if (depth > DEPTH_MAX) {
             throw new IllegalArgumentException("a value is nested too deeply, or contains itself");
         } else if (value == null
@@ -115,9 +116,9 @@ public final class Parts {
                 || (value instanceof Float single && Float.isFinite(single))) {
             return value;
         } else if (value instanceof Map<?, ?> map) {
-            return copy(map, depth);
+            return copy(map, depth, isOfSaga);
         } else if (value instanceof Collection<?> items) {
-            return items.stream().map(item -> copyValue(item, depth + 1)).toList();
+            return items.stream().map(item -> copyValue(item, depth + 1, isOfSaga)).toList();
         } else if (value instanceof ZonedDateTime time) {
             // Its own text ends with the name of the zone, which is not ISO 8601.
             return DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time);
@@ -127,6 +128,7 @@ public final class Parts {
             return constant.name();
         }
         throw new IllegalArgumentException("JSON cannot hold this "
-                + value.getClass().getTypeName() + " exactly: convert it to text, a finite number, a Map or a List");
+                + value.getClass().getTypeName() + " exactly: convert it to text, a finite number, a Map or a List"
+                + (isOfSaga ? ", or use a record or SagaJson.register" : ""));
     }
 }

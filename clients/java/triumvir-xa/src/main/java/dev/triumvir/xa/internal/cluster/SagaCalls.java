@@ -24,6 +24,7 @@ public final class SagaCalls {
 
     static final String MALFORMED = "TV0012";
 
+    private static final String TOO_OLD = "this call needs a higher feature level than the cluster has: ";
     private static final String DENIED = "TV0053";
     private static final Set<String> NOT_TAKEN = Set.of(UNKNOWN_SAGA, "TV0064", "TV0065");
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
@@ -92,7 +93,14 @@ public final class SagaCalls {
 
     /** A start, a signal or a cancel. Returns the saga. */
     public Json change(String method, String path, Object body) {
-        return send(new Exchange(replicas, method, path, body, "state", null), true, () -> false);
+        String traceparent = Traces.parent(settings.traceparent());
+        return send(new Exchange(replicas, method, path, body, "state", traceparent), true, () -> false);
+    }
+
+    /** One page of the sagas that this query selects. */
+    public List<Json> list(String query) {
+        var exchange = new Exchange(replicas, "/v1/sagas?" + query, null, "sagas", null);
+        return sendWithOptions(exchange, false).objects("sagas");
     }
 
     /** Returns the saga at its end, or after so long, or after one poll. */
@@ -131,7 +139,19 @@ public final class SagaCalls {
     /** A request about {@code KIND} or {@code KIND/NAME}. Returns all schedules of that kind. */
     public List<Json> schedules(String method, String name, Object body) {
         var exchange = new Exchange(replicas, method, "/v1/schedules/" + name, body, "schedules", null);
-        return send(exchange, !method.equals("GET"), () -> false).objects("schedules");
+        return sendWithOptions(exchange, !method.equals("GET")).objects("schedules");
+    }
+
+    /** For a request with fields that an older cluster refuses. */
+    private Json sendWithOptions(Exchange exchange, boolean isChange) {
+        try {
+            return send(exchange, isChange, () -> false);
+        } catch (SagaException e) {
+            if (e.isInDoubt() || !e.reason().orElse("").equals("unknown-field")) {
+                throw e;
+            }
+            throw new SagaException(TOO_OLD + e.getMessage(), e.code().orElse(null), "feature-level", false);
+        }
     }
 
     private Json send(Exchange exchange, boolean isChange, BooleanSupplier isCancelled) {
@@ -149,7 +169,7 @@ public final class SagaCalls {
         if (response.status() != 200) {
             String reason = Released.reason(document);
             boolean isTooOld = "unknown-path".equals(reason);
-            String hint = isTooOld ? "this call needs a higher feature level than the cluster has: " : "";
+            String hint = isTooOld ? TOO_OLD : "";
             throw new SagaException(
                     hint + Exchange.explain(document), document.text("code"), reason, isChange && exchange.isInDoubt());
         }

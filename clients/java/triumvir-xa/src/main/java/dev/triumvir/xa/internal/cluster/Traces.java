@@ -1,5 +1,6 @@
 package dev.triumvir.xa.internal.cluster;
 
+import dev.triumvir.xa.AttemptTracer;
 import dev.triumvir.xa.internal.support.Log;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
@@ -19,5 +20,16 @@ public final class Traces {
             Log.warn("the supplier of traceparent has failed: " + Log.describe(e));
             return null;
         }
+    }
+
+    /** Makes a saga's trace context the current one, if it has one. Close the result in the same thread. */
+    public static AutoCloseable enter(AttemptTracer tracer, String name, String traceparent) {
+        AutoCloseable entered = null;
+        try {
+            entered = TRACEPARENT.matcher(traceparent).matches() ? tracer.enter(name, traceparent) : null;
+        } catch (RuntimeException | LinkageError e) {
+            Log.warn("the tracer of attempts has failed: " + Log.describe(e));
+        }
+        return entered == null ? () -> {} : entered;
     }
 }

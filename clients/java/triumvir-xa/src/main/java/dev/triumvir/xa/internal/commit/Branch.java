@@ -15,10 +15,11 @@ import javax.transaction.xa.XAResource;
 final class Branch {
     final Member member;
     final BranchId id;
+    /** Whether it belongs to a local step. */
+    final boolean isLocal;
 
     private final Thread owner = Thread.currentThread();
     private final Timers timers;
-    private final XAResource driver;
     private final AtomicBoolean isClaimed = new AtomicBoolean();
     private final CountDownLatch over = new CountDownLatch(1);
     /** Whether the committing thread is in a call of the driver, before the decision. */
@@ -27,11 +28,11 @@ final class Branch {
     private volatile boolean isEnded;
     private volatile boolean mayBePrepared;
 
-    Branch(Member member, BranchId id) {
+    Branch(Member member, BranchId id, boolean isLocal) {
         this.member = member;
         this.id = id;
+        this.isLocal = isLocal;
         timers = member.coordinator.timers;
-        driver = member.link.driver();
     }
 
     String name() {
@@ -67,7 +68,7 @@ final class Branch {
     void end() throws XAException {
         isEnded = true;
         member.link.ending();
-        driver.end(id, XAResource.TMSUCCESS);
+        member.link.driver().end(id, XAResource.TMSUCCESS);
     }
 
     /**
@@ -90,12 +91,12 @@ final class Branch {
     Receipt commitInOnePhase() throws XAException, SQLException {
         Receipt receipt = member.link.receipt(true);
         try {
-            driver.commit(id, true);
+            member.link.driver().commit(id, true);
         } catch (XAException e) {
             if (e.errorCode != XAException.XA_HEURCOM) {
                 throw e;
             }
-            Log.quietly(() -> driver.forget(id));
+            Log.quietly(() -> member.link.driver().forget(id));
         }
         return receipt;
     }
@@ -140,10 +141,10 @@ final class Branch {
     void rollback() {
         if (!isEnded) {
             member.link.ending();
-            Log.quietly(() -> driver.end(id, XAResource.TMFAIL));
+            Log.quietly(() -> member.link.driver().end(id, XAResource.TMFAIL));
         }
         try {
-            conclude(() -> driver.rollback(id));
+            conclude(() -> member.link.driver().rollback(id));
         } catch (Exception e) {
             Log.info("closing " + member + ", because the rollback of " + id.transaction() + " has failed: "
                     + Log.describe(e));

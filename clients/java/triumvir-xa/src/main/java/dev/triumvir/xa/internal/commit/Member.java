@@ -75,7 +75,7 @@ public final class Member extends Front {
                 driverTimeoutSeconds = joined.timeoutSeconds;
                 Log.quietly(() -> link.setTransactionTimeout(joined.timeoutSeconds));
             }
-            link.driver().start(branch.id, TMNOFLAGS);
+            link.start(branch.id, TMNOFLAGS, branch.isLocal);
             if (link.hasReconnected()) {
                 throw Failures.refusal(XAException.XA_RBCOMMFAIL, "the driver has replaced the connection", true);
             }

@@ -92,7 +92,7 @@ public final class Transaction {
         }
         String number = Integer.toString(started++, 36);
         String resource = member.resource.outsideName(member.link.site());
-        var branch = new Branch(member, new BranchId(id, cluster, resource, number, member.link.id()));
+        var branch = new Branch(member, new BranchId(id, cluster, resource, number, member.link.id()), isLocal);
         branches.add(branch);
         return branch;
     }

@@ -68,6 +68,9 @@ class Guard {
     /** After a statement of the branch has succeeded. */
     void after(String sql) throws SQLException {}
 
+    /** After a statement of the branch has failed. */
+    void afterError(SQLException error) {}
+
     /** Before a call whose result may be {@link #exposed}. Returns whether the driver's own objects are guarded. */
     boolean mayExpose(boolean isInBranch) {
         return false;

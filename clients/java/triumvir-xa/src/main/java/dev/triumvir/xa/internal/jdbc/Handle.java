@@ -187,6 +187,7 @@ final class Handle {
                 guard.after(sql);
                 return result;
             } catch (SQLException e) {
+                guard.afterError(e);
                 if (guard.losesBranch(e)) {
                     transaction.doom(member + " has lost its branch: " + Log.describe(e));
                     member.destroy();

@@ -18,6 +18,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 import javax.sql.XAConnection;
 import javax.transaction.xa.XAException;
+import javax.transaction.xa.XAResource;
 
 /**
  * A connection to MariaDB or MySQL.
@@ -36,6 +37,7 @@ final class MariaDbLink extends SqlLink {
     private static final int NUMBER_DIGITS = 7;
     private static final int START_DIGITS = 5;
     private static final int UNKNOWN_THREAD = 1094;
+    private static final int NOT_SUPPORTED = 1235;
     private static final int KILLS_MAX = 50;
     private static final long PAUSE_MILLIS = 20;
     private static final long CLOSE_MILLIS = 1000;
@@ -51,6 +53,7 @@ final class MariaDbLink extends SqlLink {
     private final Object firstNumber;
 
     private final boolean isMariaDb;
+    private final GaleraGuard galera;
     private final SemiSync semiSync;
     private final AbandonedSessions abandoned;
     /** The server's number. Behind a proxy, the driver knows another one. */
@@ -61,6 +64,8 @@ final class MariaDbLink extends SqlLink {
     private volatile boolean detaches;
 
     private volatile boolean hasForcedAutoCommit;
+    /** Whether the server has refused XA START, as Galera does. */
+    private volatile boolean lacksXa;
 
     MariaDbLink(XAConnection xa, Connection handle, Standby standby) throws SQLException {
         super(xa, handle);
@@ -74,6 +79,7 @@ final class MariaDbLink extends SqlLink {
         Call ofMariaDb = driverMethod("org.mariadb.jdbc.Connection", "getThreadId");
         number = ofMariaDb == null ? driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getId") : ofMariaDb;
         firstNumber = number();
+        galera = new GaleraGuard(handle, mayReconnect());
     }
 
     private static long session(Connection handle) throws SQLException {
@@ -101,15 +107,44 @@ final class MariaDbLink extends SqlLink {
     }
 
     @Override
-    Guard newGuard() throws SQLException {
+    public XAResource driver() {
+        return galera.resourceOr(super.driver());
+    }
+
+    @Override
+    public void start(BranchId branch, int flags, boolean isLocal) throws XAException {
+        try {
+            if (!isLocal || !lacksXa) {
+                super.start(branch, flags, isLocal);
+                return;
+            }
+        } catch (XAException e) {
+            lacksXa = e.getCause() instanceof SQLException sql && sql.getErrorCode() == NOT_SUPPORTED;
+            if (!isLocal || !lacksXa) {
+                throw e;
+            }
+        }
+        try {
+            galera.begin();
+        } catch (SQLException e) {
+            throw Failures.ofDriver(e);
+        }
+    }
+
+    @Override
+    Guard newGuard() {
+        return galera;
+    }
+
+    private boolean mayReconnect() throws SQLException {
         Call properties = driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getProperties");
         boolean mayReconnect = !ONE_HOST.matcher(String.valueOf(handle.getMetaData().getURL())).matches();
         try {
-            return new Guard(mayReconnect
+            return mayReconnect
                     || (properties != null
-                            && RECONNECT.matcher(String.valueOf(properties.run())).find()));
+                            && RECONNECT.matcher(String.valueOf(properties.run())).find());
         } catch (ReflectiveOperationException e) {
-            return new Guard(true);
+            return true;
         }
     }
 

@@ -19,7 +19,24 @@ public final class Failures {
     /** Agroal's error has no class and no code of its own. */
     private static final Pattern AGROAL_TIMEOUT = Pattern.compile("(Sorry, a|A)cquisition timeout.*");
 
+    /** The code of a local step has ended its transaction. Each retry could commit the same work again. */
+    public static final class Leak extends SQLException {
+        private static final long serialVersionUID = 1;
+
+        public Leak() {
+            super("the step's code has committed or rolled back, so its work may be committed without a marker", "2D000");
+        }
+    }
+
     private Failures() {}
+
+    /** The error of a statement that stands in for an XA call. */
+    public static XAException ofDriver(SQLException cause) {
+        var error = new XAException(cause.getMessage());
+        error.errorCode = XAException.XAER_RMFAIL;
+        error.initCause(cause);
+        return error;
+    }
 
     public static XAException of(int code, TriumvirException reason) {
         var error = new XAException(reason.getMessage());

@@ -9,7 +9,7 @@ import javax.transaction.xa.Xid;
 
 /** A physical connection to a resource. The defaults are for a resource that does what XA says. */
 public interface Link {
-    /** The driver's own resource. */
+    /** The driver's own resource, or what stands in for it during a branch without XA. */
     XAResource driver();
 
     ServerInfo server();
@@ -49,6 +49,11 @@ public interface Link {
     /** Why the server's version or settings forbid prepared branches. Recovery asks in each round. */
     default Optional<String> inspect() throws SQLException {
         return Optional.empty();
+    }
+
+    /** Starts a branch. That of a local step is never prepared, so it can do without XA. */
+    default void start(BranchId branch, int flags, boolean isLocal) throws XAException {
+        driver().start(branch, flags);
     }
 
     /** The driver has started this branch. */

@@ -62,6 +62,11 @@ public final class Run {
         return level >= 11;
     }
 
+    /** Only then do the results of waits and joins take no room from those of steps. */
+    public boolean hasLevel12() {
+        return level >= 12;
+    }
+
     /** Whether its time ran out, or the cluster took it back, while it was working. */
     public boolean isAbandoned() {
         return isAbandoned;

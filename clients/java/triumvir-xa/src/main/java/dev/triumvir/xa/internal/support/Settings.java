@@ -1,5 +1,6 @@
 package dev.triumvir.xa.internal.support;
 
+import dev.triumvir.xa.AttemptTracer;
 import dev.triumvir.xa.Listener;
 import dev.triumvir.xa.Triumvir;
 import java.time.Duration;
@@ -15,7 +16,8 @@ public record Settings(
         Duration scanInterval,
         Duration owedInterval,
         Listener listener,
-        Supplier<String> traceparent) {
+        Supplier<String> traceparent,
+        AttemptTracer attemptTracer) {
 
     /** A listener that fails must not change an outcome. */
     public void tell(Consumer<Listener> event) {
