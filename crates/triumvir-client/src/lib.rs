@@ -82,7 +82,8 @@ pub use outside::Outside;
 pub use participants::ParticipantRef;
 pub use results::{Committed, Results, ResultsError};
 pub use sagas::{
-    ListSagasRequest, SagaPlan, SagaSignal, SagaSkip, SagaStep, Sagas, StepAttempt, StepError,
+    ListSagasRequest, SagaPlan, SagaSignal, SagaSkip, SagaStep, Sagas, ScheduleOptions,
+    StepAttempt, StepError,
 };
 pub use transact::{Attempt, TransactError};
 pub use transaction::{Transaction, Wait};
@@ -95,8 +96,9 @@ pub use triumvir_transport::Link;
 pub use triumvir_transport::{Credentials, CredentialsError};
 pub use triumvir_wire::document::branch::Branch;
 pub use triumvir_wire::document::prepared::statement as prepare_statement;
+pub use triumvir_wire::v1::saga_schedule::Overlap;
 pub use triumvir_wire::v1::{
-    ListResponse, ListSagasResponse, RemoveParticipantResponse, SagaDescription, SagaSchedule,
-    SagaState, State, StatusResponse, TransactionDescription,
+    ListResponse, ListSagasResponse, RemoveParticipantResponse, SagaCancel, SagaDescription,
+    SagaSchedule, SagaState, State, StatusResponse, TransactionDescription,
 };
 pub use triumvir_wire::{ApiError, Applied, Code, Failure, Reason};

@@ -19,10 +19,12 @@ use triumvir_transport::Link;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::sagas_client::SagasClient;
 use triumvir_wire::v1::{self, SagaDescription};
+use triumvir_wire::versions::DEPLOY_LEVEL;
 use triumvir_wire::{ApiError, Applied, Code, Failure, ids, limits};
 
 pub use self::operators::{ListSagasRequest, SagaSkip};
 pub use self::plan::{SagaPlan, SagaStep};
+pub use self::schedules::ScheduleOptions;
 pub use self::signal::SagaSignal;
 pub use self::step::{StepAttempt, StepError};
 use crate::Client;
@@ -51,17 +53,33 @@ type Stub = SagasClient<Link>;
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct Sagas<'a>(&'a Client);
+pub struct Sagas<'a> {
+    client: &'a Client,
+    trace_parent: &'a str,
+}
 
 impl Client {
     /// The calls about sagas.
     #[must_use]
     pub fn sagas(&self) -> Sagas<'_> {
-        Sagas(self)
+        Sagas {
+            client: self,
+            trace_parent: "",
+        }
     }
 }
 
 impl<'a> Sagas<'a> {
+    /// Names the span of the caller, as a W3C `traceparent`. The sagas that it then starts, also with a signal, hand it to their
+    /// steps as [`StepAttempt::trace_parent`]. It is ignored unless it is sampled, and below feature level 12.
+    #[must_use]
+    pub fn trace_parent(self, trace_parent: &'a str) -> Self {
+        Self {
+            trace_parent,
+            ..self
+        }
+    }
+
     /// Starts a saga, or finds the one with this name and input.
     ///
     /// # Errors
@@ -104,6 +122,7 @@ impl<'a> Sagas<'a> {
             name: name.into(),
             input,
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
+            traceparent: self.trace_parent.into(),
         };
         self.change_with_reason(request, |mut stub, request| async move {
             stub.start(request).await
@@ -144,7 +163,7 @@ impl<'a> Sagas<'a> {
         }
     }
 
-    /// One page of sagas. For operators.
+    /// One page of sagas, in the order of their names. An application must name a kind.
     ///
     /// # Errors
     ///
@@ -159,17 +178,46 @@ impl<'a> Sagas<'a> {
         self,
         request: v1::ListSagasRequest,
     ) -> Result<v1::ListSagasResponse, Failure> {
+        if request.newest || !request.prefix.is_empty() {
+            self.require_level("a search by prefix or by age").await?;
+        }
         let send = |mut stub: Stub, request| async move { stub.list(request).await };
         self.call(request, Duration::ZERO, Code::NoAnswer, send)
             .await
             .map_err(CallError::into_read_failure)
     }
 
-    /// Undoes a saga, unless the attempt that is out takes it past its pivot.
+    /// The sagas of `kind` whose key begins with `prefix`, newest first, ended ones included. `limit` is 1,000 at most. For the
+    /// next page, pass the last saga as `after`. The descriptions lack the data, which [`Sagas::describe`] has.
     ///
     /// # Errors
     ///
-    /// [`Code::SagaConflict`] if it is past its pivot already.
+    /// [`Code::UnsupportedVersion`] below feature level 12.
+    pub async fn find(
+        self,
+        kind: &str,
+        prefix: &str,
+        limit: u32,
+        after: Option<&SagaDescription>,
+    ) -> Result<Vec<SagaDescription>, Failure> {
+        let request = v1::ListSagasRequest {
+            kind: kind.into(),
+            prefix: prefix.into(),
+            newest: true,
+            ended: true,
+            limit,
+            after: after.map(|saga| saga.name.clone()).unwrap_or_default(),
+            after_millis: after.map_or(0, |saga| saga.started_millis),
+            ..v1::ListSagasRequest::default()
+        };
+        Ok(self.search(request).await?.sagas)
+    }
+
+    /// Undoes a saga. The answer's `cancel()` says whether a step that has begun can still prevent that.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if it is too late.
     pub async fn cancel(self, name: &str) -> Result<SagaDescription, Failure> {
         self.cancel_because(name, "").await
     }
@@ -186,7 +234,11 @@ impl<'a> Sagas<'a> {
     ) -> Result<SagaDescription, Failure> {
         let (name, because) = (name.into(), because.into());
         self.change(
-            v1::CancelSagaRequest { name, because },
+            v1::CancelSagaRequest {
+                name,
+                because,
+                id: random_id(),
+            },
             |mut stub, request| async move { stub.cancel(request).await },
         )
         .await
@@ -200,10 +252,44 @@ impl<'a> Sagas<'a> {
     pub async fn terminate(self, name: &str, because: &str) -> Result<SagaDescription, Failure> {
         let (name, because) = (name.into(), because.into());
         self.change(
-            v1::TerminateSagaRequest { name, because },
+            v1::TerminateSagaRequest {
+                name,
+                because,
+                id: random_id(),
+            },
             |mut stub, request| async move { stub.terminate(request).await },
         )
         .await
+    }
+
+    /// Lets a saga go on at its current step, in the plan that new sagas get. For operators.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if that plan does not fit. [`Code::UnsupportedVersion`] below feature level 12.
+    pub async fn move_to_current_plan(
+        self,
+        name: &str,
+        because: &str,
+    ) -> Result<SagaDescription, Failure> {
+        self.require_level("moving a saga").await?;
+        let (name, because) = (name.into(), because.into());
+        let send = |mut stub: Stub, request| async move { stub.r#move(request).await };
+        self.change(v1::MoveSagaRequest { name, because }, send)
+            .await
+    }
+
+    /// Erases the data of an ended saga, its children and their histories. Their names and outcomes stay. For operators.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SagaConflict`] if it is open. [`Code::UnsupportedVersion`] below feature level 12.
+    pub async fn erase(self, name: &str, because: &str) -> Result<SagaDescription, Failure> {
+        self.require_level("erasing a saga").await?;
+        let (name, because) = (name.into(), because.into());
+        let send = |mut stub: Stub, request| async move { stub.erase(request).await };
+        self.change(v1::EraseSagaRequest { name, because }, send)
+            .await
     }
 
     /// The plans that workers have declared for `kind`, or for all kinds if that is empty. `forget` first withdraws those
@@ -277,6 +363,33 @@ impl<'a> Sagas<'a> {
         .await
     }
 
+    /// Replicas of earlier releases ignore the fields that they do not know, so the client must ask first.
+    async fn require_level(self, what: &str) -> Result<(), Failure> {
+        let deadline = self.client.deadline();
+        loop {
+            let level = self
+                .client
+                .newest_status()
+                .await
+                .map(|status| status.feature_level);
+            let has_time = tokio::time::Instant::now() < deadline;
+            match level {
+                Ok(DEPLOY_LEVEL..) => return Ok(()),
+                // A replica that has just started has no level yet.
+                Ok(0) if has_time => {}
+                Ok(level) => {
+                    let why = format!(
+                        "{what} needs feature level {DEPLOY_LEVEL}, and the cluster has {level}"
+                    );
+                    return Err(Failure::new(Code::UnsupportedVersion, why));
+                }
+                Err(failure) if failure.is_retryable() && has_time => {}
+                Err(failure) => return Err(failure),
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     async fn change<M, T, F>(
         self,
         message: M,
@@ -330,12 +443,17 @@ impl<'a> Sagas<'a> {
             send(stub, timed(message.clone(), time))
         };
         Box::pin(call(
-            self.0.replicas(),
-            self.0.deadline() + wait,
+            self.client.replicas(),
+            self.client.deadline() + wait,
             on_timeout,
             send,
         ))
     }
+}
+
+/// By this id, the cluster recognizes the retries of a call.
+fn random_id() -> String {
+    rand::random::<u128>().to_string()
 }
 
 fn millis(time: Duration) -> u64 {

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use triumvir_client::{Client, Code, Credentials, SagaPlan, SagaState, SagaStep, StepError, add};
+use triumvir_client::{
+    Client, Code, Credentials, SagaPlan, SagaSignal, SagaState, SagaStep, StepError, add,
+};
 use triumvir_tests::{DEADLINE, System};
 use triumvir_transport::Role;
 use triumvir_wire::{ids, v1};
@@ -79,7 +81,52 @@ async fn a_result_that_is_too_deep_makes_its_saga_stuck() -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Proves: a limited certificate needs `saga.KIND` to use a saga, and `worker.KIND` to run it. Only operators list and retry.
+/// Proves: a call whose choice the cluster cannot read counts as having had its effect.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_with_a_bad_choice_has_taken_effect() -> anyhow::Result<()> {
+    let system = System::start().await?;
+    let sagas = system.client.sagas();
+    let plan = SagaPlan::new("order", [SagaStep::call("ask").timeout(DEADLINE)]);
+    for choice in ["unknown", "no name"] {
+        sagas.start(&format!("order/{choice}"), 1).await?;
+        let step = sagas.claim(&plan, DEADLINE).await?.context("no attempt")?;
+        step.go_to(choice);
+        ensure!(step.commit(1).await.is_err());
+        let saga = sagas.describe(&step.saga).await?;
+        ensure!(saga.took_effect(), "{saga:?}");
+    }
+    Ok(())
+}
+
+/// Proves: the trace context of a start reaches the worker, and `find` returns each saga once.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_are_traced_and_found() -> anyhow::Result<()> {
+    let system = System::start().await?;
+    let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let sagas = system.client.sagas().trace_parent(parent);
+    let steps = [
+        SagaStep::call("ask").timeout(DEADLINE),
+        SagaStep::wait("paid"),
+    ];
+    let plan = SagaPlan::new("order", steps);
+    sagas.start("order/a1", 1).await?;
+    let first = sagas.claim(&plan, DEADLINE).await?;
+    sagas
+        .send(SagaSignal::new("order/a2", "paid", 1).or_start(1))
+        .await?;
+    for step in [first, sagas.claim(&plan, DEADLINE).await?] {
+        ensure!(step.context("no attempt")?.trace_parent.as_deref() == Some(parent));
+    }
+    sagas.start("order/b", 1).await?;
+    let mut page = Vec::new();
+    for wanted in [Some("order/a2"), Some("order/a1"), None] {
+        page = sagas.find("order", "a", 1, page.last()).await?;
+        ensure!(page.iter().map(|saga| &saga.name).eq(wanted), "{page:?}");
+    }
+    Ok(())
+}
+
+/// Proves: a limited certificate needs `saga.KIND` to use a saga, and `worker.KIND` to run it. Only operators list all kinds, and retry.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_limits_the_kinds() -> anyhow::Result<()> {
     let mut system = System::start().await?;

@@ -4,14 +4,45 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use triumvir_wire::v1::saga_schedule::Overlap;
 use triumvir_wire::v1::{self, SagaSchedule};
 use triumvir_wire::{Code, Failure};
 
-use super::{Sagas, Stub};
+use super::{Sagas, Stub, millis};
 use crate::call::CallError;
 
 /// On a busy machine, a test server can take long to greet.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
+
+/// What a schedule does with a time that comes while its last saga is open, or during an outage.
+///
+/// ```
+/// use std::time::Duration;
+/// use triumvir_client::{Overlap, ScheduleOptions};
+///
+/// let options = ScheduleOptions::default().overlap(Overlap::Skip).catch_up(Duration::from_secs(3600));
+/// ```
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[must_use]
+pub struct ScheduleOptions {
+    overlap: Overlap,
+    catch_up: Option<Duration>,
+}
+
+impl ScheduleOptions {
+    /// What happens to a time while an earlier saga of the schedule is open. A new schedule allows overlap by default.
+    pub fn overlap(self, overlap: Overlap) -> Self {
+        Self { overlap, ..self }
+    }
+
+    /// A time is left out if its saga would start more than `limit` late. With only `overlap`, there is no limit.
+    pub fn catch_up(self, limit: Duration) -> Self {
+        Self {
+            catch_up: Some(limit),
+            ..self
+        }
+    }
+}
 
 impl Sagas<'_> {
     /// Moves the clock of a test server, and returns its time. That is not idempotent, so the request is sent once.
@@ -20,7 +51,7 @@ impl Sagas<'_> {
         self,
         request: v1::AdvanceClockRequest,
     ) -> Result<u64, crate::ApiError> {
-        let mut stub = super::Stub::new(self.0.replicas().current().channel.clone());
+        let mut stub = super::Stub::new(self.client.replicas().current().channel.clone());
         let until = Instant::now() + CONNECT_MAX;
         loop {
             let error = match stub.advance_clock(request.clone()).await {
@@ -47,14 +78,65 @@ impl Sagas<'_> {
         zone: &str,
         input: impl Display,
     ) -> Result<Vec<SagaSchedule>, Failure> {
+        self.schedule_with(name, cron, zone, input, ScheduleOptions::default())
+            .await
+    }
+
+    /// Like [`Sagas::schedule`], with options. If none is set, the schedule keeps those that it has. It always keeps a pause.
+    ///
+    /// # Errors
+    ///
+    /// As [`Sagas::schedule`]. [`Code::UnsupportedVersion`] for an option below feature level 12.
+    pub async fn schedule_with(
+        self,
+        name: &str,
+        cron: &str,
+        zone: &str,
+        input: impl Display,
+        options: ScheduleOptions,
+    ) -> Result<Vec<SagaSchedule>, Failure> {
         let request = SagaSchedule {
             name: name.into(),
             cron: cron.into(),
             zone: zone.into(),
             input: input.to_string(),
-            next_millis: None,
+            overlap: options.overlap.into(),
+            catch_up_millis: options.catch_up.map(millis),
+            ..SagaSchedule::default()
         };
+        if options != ScheduleOptions::default() {
+            self.require_level("a schedule's overlap or catch-up")
+                .await?;
+        }
         let send = |mut stub: Stub, request| async move { stub.schedule(request).await };
+        Ok(self.change(request, send).await?.schedules)
+    }
+
+    /// Lets a schedule start no sagas until it is resumed. Returns the schedules of its kind.
+    ///
+    /// # Errors
+    ///
+    /// There is no such schedule, or the cluster is below feature level 12.
+    pub async fn pause_schedule(self, name: &str) -> Result<Vec<SagaSchedule>, Failure> {
+        self.set_paused(name, true).await
+    }
+
+    /// Ends a pause. The times that have passed meanwhile are left out. Returns the schedules of its kind.
+    ///
+    /// # Errors
+    ///
+    /// As [`Sagas::pause_schedule`].
+    pub async fn resume_schedule(self, name: &str) -> Result<Vec<SagaSchedule>, Failure> {
+        self.set_paused(name, false).await
+    }
+
+    async fn set_paused(self, name: &str, paused: bool) -> Result<Vec<SagaSchedule>, Failure> {
+        self.require_level("pausing a schedule").await?;
+        let request = v1::PauseScheduleRequest {
+            name: name.into(),
+            paused,
+        };
+        let send = |mut stub: Stub, request| async move { stub.pause_schedule(request).await };
         Ok(self.change(request, send).await?.schedules)
     }
 

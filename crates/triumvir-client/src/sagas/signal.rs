@@ -6,7 +6,7 @@ use triumvir_protocol::TxnId;
 use triumvir_wire::v1::{self, SagaDescription};
 use triumvir_wire::{ApiError, Failure, ids};
 
-use super::Sagas;
+use super::{Sagas, random_id};
 
 /// A signal for [`Sagas::send`].
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ impl SagaSignal {
             name: name.into(),
             signal: signal.into(),
             value: value.to_string(),
-            id: rand::random::<u128>().to_string(),
+            id: random_id(),
             ..v1::SendSignalRequest::default()
         })
     }
@@ -76,9 +76,10 @@ impl Sagas<'_> {
     /// The error also has a [`Reason`](crate::Reason), which tells a full queue from a full cluster, for example.
     pub async fn send_with_reason(
         self,
-        SagaSignal(request): SagaSignal,
+        SagaSignal(mut request): SagaSignal,
     ) -> Result<SagaDescription, ApiError> {
         if request.start.is_some() || !request.txn.is_empty() {
+            request.traceparent = self.trace_parent.into();
             return self
                 .change_with_reason(request, |mut stub, request| async move {
                     stub.send(request).await

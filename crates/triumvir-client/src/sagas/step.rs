@@ -14,10 +14,10 @@ use triumvir_wire::versions::{FIELDS_LEVEL, FLOW_LEVEL};
 use triumvir_wire::{Applied, Code, Failure, Reason, ids, released, v1};
 
 use super::flow::Flow;
-use super::{SagaPlan, Sagas, Stub, millis};
+use super::{SagaPlan, Sagas, Stub, millis, random_id};
 use crate::call::CallError;
 use crate::stub::unreadable;
-use crate::{Attempt, Client, CommitError, Committed, OutcomeReport, commit};
+use crate::{Attempt, Client, CommitError, Committed, OutcomeReport, TxnId, commit};
 
 /// One attempt at a saga's step. It is also an [`Attempt`], which collects the parts. A call has none.
 #[derive(Clone, Debug)]
@@ -51,11 +51,15 @@ pub struct StepAttempt {
     pub progress: Option<Value>,
     /// The saga that has started this one as its child.
     pub parent: Option<String>,
+    /// The W3C `traceparent` with which the saga was started. Make it the parent of the step's span.
+    pub trace_parent: Option<String>,
     /// Zero if the cluster has granted none.
     pub(super) lease: Duration,
     /// The cluster's feature level, which says what this worker may send.
     pub(super) level: u32,
     pub(super) local: Option<v1::LocalAttempt>,
+    /// The saga's other data has at least so many bytes.
+    pub(super) used_bytes: usize,
     /// Whether the step has its effect before the commit request, as a call or a local step does.
     acts_alone: bool,
 }
@@ -105,6 +109,25 @@ impl Sagas<'_> {
         }
     }
 
+    /// Commits a transaction that only starts or signals sagas, for the test fixture of the crate `triumvir`.
+    #[doc(hidden)]
+    pub async fn commit_without_parts(self, txn: TxnId) -> Result<Committed, CommitError> {
+        let request = v1::CommitStepRequest {
+            request: Some(v1::CommitRequest {
+                txn: ids::txn_bytes(txn),
+                ..v1::CommitRequest::default()
+            }),
+            ..v1::CommitStepRequest::default()
+        };
+        let send = |mut stub: Stub, request| async move { stub.commit(request).await };
+        conclude(
+            self.call(request, Duration::ZERO, Code::OutcomeUnknown, send)
+                .await,
+            txn,
+            1,
+        )
+    }
+
     pub(super) async fn send_claim(
         self,
         mut request: v1::ClaimRequest,
@@ -126,6 +149,7 @@ impl Sagas<'_> {
         let level = released::feature_level(&wire);
         let is_call = |step: &v1::SagaStep| step.name == wire.step && step.kind() == Kind::Call;
         let acts_alone = wire.local.is_some() || plan.wire.steps.iter().any(is_call);
+        let used_bytes = super::local::used_bytes(&plan.wire, &wire);
         let json = |text: &str| {
             serde_json::from_str(text)
                 .map_err(|error| Failure::new(Code::Internal, format!("{}: {error}", wire.saga)))
@@ -135,11 +159,11 @@ impl Sagas<'_> {
             .into_iter()
             .map(|one| Ok((one.name, json(&one.value)?)));
         Ok(StepAttempt {
-            client: self.0.clone(),
+            client: self.client.clone(),
             attempt: Attempt::new(
                 txn,
                 wire.failures.saturating_add(1),
-                Arc::new(self.0.still_down().await),
+                Arc::new(self.client.still_down().await),
             ),
             flow: Flow::new(Duration::from_millis(wire.timeout_millis)).into(),
             visit: wire.visit.max(1),
@@ -147,6 +171,7 @@ impl Sagas<'_> {
                 .then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wire.now_millis)),
             progress: wire.progress.as_deref().map(json).transpose()?,
             parent: wire.parent,
+            trace_parent: Some(wire.traceparent).filter(|text| !text.is_empty()),
             input: json(&wire.input)?,
             results: results.collect::<Result<_, Failure>>()?,
             saga: wire.saga,
@@ -159,6 +184,7 @@ impl Sagas<'_> {
             lease: Duration::from_millis(wire.lease_millis),
             level,
             local: wire.local,
+            used_bytes,
             acts_alone,
         })
     }
@@ -171,7 +197,7 @@ impl SagaPlan {
             kind: self.kind.clone(),
             plan: Some(self.wire.clone()),
             worker: self.worker.clone(),
-            claim: rand::random::<u128>().to_string(),
+            claim: random_id(),
             lease_millis: millis(lease),
             ..v1::ClaimRequest::default()
         }
@@ -213,7 +239,8 @@ impl StepAttempt {
             Err(CommitError::Aborted { cause, .. }) => cause.into(),
             Err(CommitError::Refused(failure))
                 if failure.code == Code::RequestTooLarge
-                    || sequel.reason == Some(Reason::BAD_RESULT) =>
+                    || sequel.reason == Some(Reason::BAD_RESULT)
+                    || failure.code == Code::Malformed && self.has_acted_and_chosen() =>
             {
                 let why = match failure.detail.as_str() {
                     "" => failure.code.title(),
@@ -239,6 +266,11 @@ impl StepAttempt {
         committed
     }
 
+    /// If the cluster cannot read the choice of such a step, a retry would only repeat its effect.
+    fn has_acted_and_chosen(&self) -> bool {
+        self.acts_alone && matches!(self.chosen(), Ok(Some(_)))
+    }
+
     async fn send_commit(
         &self,
         result: String,
@@ -258,6 +290,7 @@ impl StepAttempt {
                 .into_request()?;
         }
         request.txn = ids::txn_bytes(txn);
+        request.trace_parent = self.trace_parent.clone().unwrap_or_default();
         let request = v1::CommitStepRequest {
             request: Some(request),
             outside: Vec::new(),
@@ -285,11 +318,7 @@ impl StepAttempt {
                 .await
         };
         sequel.reason = answer.as_ref().err().map(|error| error.reason.clone());
-        let response = answer.map_err(|error| match error.maybe_applied {
-            true => CommitError::unknown(txn, error.last),
-            false => CommitError::Refused(error.last),
-        })?;
-        commit::conclude(response, txn, self.number())
+        conclude(answer, txn, self.number())
     }
 
     /// Gives the attempt up, unless it has committed. Its participants roll back what is prepared.
@@ -350,4 +379,16 @@ impl StepAttempt {
         OutcomeReport::from_wire(answer.map_err(CallError::into_open_question)?)
             .map_err(|error| unreadable(&error))
     }
+}
+
+fn conclude(
+    answer: Result<v1::CommitResponse, CallError>,
+    txn: TxnId,
+    attempts: u32,
+) -> Result<Committed, CommitError> {
+    let response = answer.map_err(|error| match error.maybe_applied {
+        true => CommitError::unknown(txn, error.last),
+        false => CommitError::Refused(error.last),
+    })?;
+    commit::conclude(response, txn, attempts)
 }

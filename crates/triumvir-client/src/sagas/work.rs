@@ -64,7 +64,7 @@ impl Sagas<'_> {
 
     /// Pauses if a new token may end this failure.
     async fn waits_for_token(self, failure: &Failure) -> bool {
-        let waits = failure.code == Code::NotPermitted && self.0.replicas().have_token();
+        let waits = failure.code == Code::NotPermitted && self.client.replicas().have_token();
         if waits {
             tracing::warn!(%failure, "cannot claim a step with this token");
             sleep(TOKEN_WAIT).await;
@@ -85,7 +85,7 @@ impl Sagas<'_> {
         let mut renewing = JoinSet::new();
         if has_lease {
             renewing.spawn(renew(
-                self.0.clone(),
+                self.client.clone(),
                 plan.kind.clone(),
                 step.txn(),
                 plan.lease / 4,
