@@ -34,6 +34,8 @@ pub(crate) enum Action {
     Remove(String),
     /// Changes the saga with this name.
     Saga(String, Verb),
+    /// Pauses the schedule with this name, or resumes it.
+    Schedule(String, bool),
     Outbox(Repair),
 }
 
@@ -44,6 +46,7 @@ pub(crate) struct Entered {
     typed: String,
     because: String,
     ends: String,
+    follows: String,
     result: String,
 }
 
@@ -106,6 +109,8 @@ struct Form {
     ends: Option<End>,
     /// How a skipped step can count, with the meanings.
     counts_as: Vec<(&'static str, &'static str)>,
+    /// What can follow a skipped step, with the meanings.
+    follows: Vec<(String, String)>,
     /// The label of a field for JSON, if there is one.
     result: Option<&'static str>,
     button: String,
@@ -141,6 +146,10 @@ impl Action {
             "retry" => Some(Self::Saga(name(what)?, Verb::Retry)),
             "cancel" => Some(Self::Saga(name(what)?, Verb::Cancel)),
             "terminate" => Some(Self::Saga(name(what)?, Verb::Terminate)),
+            "move" => Some(Self::Saga(name(what)?, Verb::Move)),
+            "erase" => Some(Self::Saga(name(what)?, Verb::Erase)),
+            "pause-schedule" => Some(Self::Schedule(name(what)?, true)),
+            "resume-schedule" => Some(Self::Schedule(name(what)?, false)),
             "drain" => Some(Self::Drain(name(what)?)),
             "resume" => Some(Self::Resume(name(what)?)),
             "remove" => Some(Self::Remove(name(what)?)),
@@ -154,6 +163,7 @@ impl Action {
             Self::Abort(txn) | Self::Settle(_, txn) => format!("transaction/{txn}"),
             Self::Drain(_) | Self::Resume(_) | Self::Remove(_) => "members".to_owned(),
             Self::Saga(name, _) => saga::path(name),
+            Self::Schedule(..) => "schedules".to_owned(),
             Self::Outbox(repair) => repair.after(),
         }
     }
@@ -183,6 +193,7 @@ impl Action {
             Self::Resume(name) => resume(name),
             Self::Remove(name) => remove(source, look, name).await,
             Self::Saga(name, verb) => saga::page(source, look, name, verb).await,
+            Self::Schedule(name, paused) => saga::pause_page(name, *paused),
             Self::Outbox(repair) => repair.page(),
         };
         let nothing = Entered::default();
@@ -194,7 +205,7 @@ impl Action {
             None => &nothing,
         };
         let page = match self {
-            Self::Saga(..) => "Sagas",
+            Self::Saga(..) | Self::Schedule(..) => "Sagas",
             Self::Outbox(_) => "Outboxes",
             _ => "Waiting",
         };
@@ -248,9 +259,8 @@ impl Action {
                 if !End::of(source, *txn).await?.allows(&entered.ends) {
                     return Err("the cluster has decided otherwise".to_owned().into());
                 }
-                let participant = look.participants.iter().find(|one| one.name == *name);
-                let participant =
-                    participant.ok_or_else(|| format!("there is no participant {name}"))?;
+                let found = look.participants.iter().find(|one| one.name == *name);
+                let participant = found.ok_or_else(|| format!("there is no participant {name}"))?;
                 let channel = source.participant(name, &participant.address)?;
                 let by = source.person();
                 let request = v1::SettleRequest {
@@ -266,6 +276,7 @@ impl Action {
                 Ok(())
             }
             Self::Saga(name, verb) => saga::act(&client, name, verb, entered).await,
+            Self::Schedule(name, paused) => saga::pause(&client, name, *paused).await,
             Self::Outbox(repair) => repair.act(source, look, entered).await,
             Self::Drain(name) | Self::Resume(name) => {
                 let drained = matches!(self, Self::Drain(_));

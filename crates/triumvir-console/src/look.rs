@@ -13,7 +13,7 @@ use triumvir_terminal::{concerns, last_hour};
 use triumvir_wire::copies::CopiesView;
 use triumvir_wire::outside::OutsideView;
 use triumvir_wire::v1::{Finding, Latency, Minute, OutsideStatus};
-use triumvir_wire::versions::SAGA_LEVEL;
+use triumvir_wire::versions::{DEPLOY_LEVEL, SAGA_LEVEL};
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
 pub(crate) use self::sagas::SagaCounts;
@@ -34,6 +34,8 @@ pub(crate) struct Look {
     pub(crate) outside: Vec<OutsideView>,
     /// Whether the feature level allows sagas. An earlier version is not asked about them.
     pub(crate) knows_sagas: bool,
+    /// Whether it allows to search, move and erase sagas, and to pause schedules.
+    pub(crate) finds_sagas: bool,
     pub(crate) sagas: SagaCounts,
     /// Whether a leader can get decisions stored by a majority.
     pub(crate) commits: bool,
@@ -69,6 +71,7 @@ impl Look {
             copies: concerns::copies(best),
             outside: Vec::new(),
             knows_sagas: best.is_some_and(|best| best.feature_level >= SAGA_LEVEL),
+            finds_sagas: best.is_some_and(|best| best.feature_level >= DEPLOY_LEVEL),
             sagas: SagaCounts::default(),
             commits: leader.is_some(),
             waiting: Vec::new(),

@@ -6,6 +6,7 @@ mod chart;
 mod commits;
 mod failed;
 pub(crate) mod outboxes;
+mod plans;
 mod replace;
 pub(crate) mod saga;
 mod sagas;
@@ -118,6 +119,8 @@ pub(crate) enum Page {
     Transaction(TxnId),
     Sagas(Filter),
     Saga(String),
+    Plans,
+    Schedules,
     Outboxes(Selection),
     /// A search for something that is no id.
     NoId(Search),
@@ -135,6 +138,8 @@ impl Page {
             "failed" => Self::Failed,
             "members" => Self::Members,
             "audit" => Self::Audit,
+            "plans" => Self::Plans,
+            "schedules" => Self::Schedules,
             _ => match path.split_once('/')? {
                 ("transaction", txn) => {
                     Self::Transaction(triumvir_terminal::view::parse_txn(txn).ok()?)
@@ -157,12 +162,14 @@ impl Page {
         match self {
             Self::Overview => Overview::new(look, frame("Overview")).render(),
             Self::Commits => commits::page(source, look, frame("Commits")).await,
-            Self::NoId(search) => search::page(search, frame("")),
+            Self::NoId(search) => search::page(search, look, frame("")),
             Self::Members => Members::new(look, frame("Members")).render(),
             Self::Waiting => waiting::page(look, frame("Waiting")),
             Self::Failed => failed::page(source, look, frame("Failed")).await,
             Self::Sagas(filter) => sagas::page(source, look, filter, frame("Sagas")).await,
             Self::Saga(name) => saga::page(source, look, name, frame("Sagas")).await,
+            Self::Plans => plans::plans(source, look, frame("Sagas")).await,
+            Self::Schedules => plans::schedules(source, look, frame("Sagas")).await,
             Self::Outboxes(which) => outboxes::page(source, look, which, frame("Outboxes")).await,
             Self::Replace(lost) => replace::page(look, *lost, frame("Members")),
             Self::Audit => audit::page(source, look, frame("Audit")).await,

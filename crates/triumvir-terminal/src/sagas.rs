@@ -1,5 +1,7 @@
 //! Sagas in words, for `triumvir saga`, `triumvir cluster status` and the console.
 
+#[doc(hidden)]
+pub mod plans;
 mod timeline;
 
 use triumvir_client::{Client, Failure};
@@ -82,46 +84,33 @@ pub fn reasons(saga: &SagaView) -> impl Iterator<Item = (&'static str, &str)> {
         .iter()
         .map(|wait| ("unheard signal", Some(wait)));
     let texts = all.into_iter().chain(unheard);
-    let unserved = saga
-        .unserved
-        .then_some(("unserved", "no running worker has this step"));
-    unserved
-        .into_iter()
+    let held = match (saga.other_plan, saga.unserved, saga.throttled) {
+        (true, ..) => Some(("unserved", "the running workers have another plan")),
+        (_, true, _) => Some(("unserved", "no running worker has this step")),
+        (.., true) => Some(("throttled", "at_once or per_second holds the step back")),
+        _ => None,
+    };
+    let cancel = saga.cancel.map(|word| match word {
+        "uncertain" => "uncertain: a step has begun that cannot be compensated",
+        "too-late" => "too late: the cancel has had no effect",
+        word => word,
+    });
+    held.into_iter()
         .chain(texts.filter_map(|(label, text)| Some((label, text?.as_str()))))
+        .chain(cancel.map(|text| ("cancel", text)))
 }
 
 /// What the saga waits for, and what to do.
 pub fn advice(saga: &SagaView) -> &'static str {
     match state(saga) {
         "done" | "undone" | "terminated" if saga.details.is_none() => {
-            "It ended long ago, so only its outcome is known."
+            "It ended long ago or was erased, so only its outcome is known."
         }
         "done" => "All its steps are done.",
         "undone" => "No compensation is left to run.",
         "terminated" => "An operator has ended it. The steps that were done are not compensated.",
         "starting" => "It runs if the transaction that starts it commits.",
-        "stuck" if saga.restored && steps(saga).is_empty() => {
-            "Run a worker, so that it gets its steps. After `triumvir backup close`, skip those that your data shows. Then retry it."
-        }
-        "stuck" if saga.restored => {
-            "After `triumvir backup close`, skip each step that your data shows. Then retry it."
-        }
-        "stuck" if saga.undo && awaits_children(saga) => {
-            "End the child if it still runs. Undo its work and this step's own by hand. Then skip the compensation."
-        }
-        "stuck" if is_at_join(saga) => {
-            "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
-        }
-        "stuck" if saga.took_effect && (saga.cause.is_some() || !may_turn(saga)) => {
-            "Its work is there, but the cluster has not taken its result. Skip it as done, with a result that fits."
-        }
-        "stuck" if saga.took_effect => {
-            "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
-        }
-        "stuck" if is_at_call(saga) && saga.failures > 0 => {
-            "Ask the provider about the call with this idempotency key. Then retry or skip it."
-        }
-        "stuck" => "Look at your data, and repair the cause. Then retry or skip the step.",
+        "stuck" => advice_if_stuck(saga),
         "waiting" if saga.finished => "It is done as soon as its parent can no longer be undone.",
         "waiting" if is_at_join(saga) => {
             "It waits for its children. After its time, it still waits for those that are being undone."
@@ -131,8 +120,23 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "undoing" if awaits_children(saga) => {
             "It waits until the children of this step are undone."
         }
+        _ if saga.other_plan => {
+            "The running workers could lead it along a path that no release has. Start a worker of the saga's release, or give it their plan with `triumvir saga move`."
+        }
+        _ if saga.unserved && saga.undo => {
+            "Start a worker that has the compensation. If a deploy has removed it, deploy its step again as retired."
+        }
         _ if saga.unserved => {
-            "Start a worker that has the step. If a deploy has removed it or its compensation, deploy it again as retired, or skip it."
+            "Start a worker that has the step. If a deploy has removed it, deploy it again as retired, or skip it."
+        }
+        _ if saga.throttled => {
+            "It waits for its turn under the limit `at_once` or `per_second`. More workers do not help: raise the limit in their code."
+        }
+        _ if saga.cancel == Some("uncertain") => {
+            "A step has begun that cannot be compensated. If it succeeds, and is the pivot or the last step, the cancel is too late. Otherwise the saga is undone."
+        }
+        _ if may_give_up(saga) => {
+            "It is undone as soon as this call has answered, and the call is retried until then. A skip as refused gives the call up, and runs its compensation if it has one."
         }
         "running" if saga.cause.is_some() && may_be_pivot(saga) => {
             "It is undone only if this call is refused. A call that is the pivot, or the last step and without a compensation, is not interrupted."
@@ -150,6 +154,39 @@ pub fn advice(saga: &SagaView) -> &'static str {
             "The compensation waits until the time of the call's last attempt is over."
         }
         _ => "No worker has claimed the step. If this lasts, start a worker whose code has it.",
+    }
+}
+
+fn advice_if_stuck(saga: &SagaView) -> &'static str {
+    match saga {
+        _ if saga.restored && steps(saga).is_empty() => {
+            "Run a worker, so that it gets its steps. After `triumvir backup close`, skip those that your data shows. Then retry it."
+        }
+        _ if saga.restored => {
+            "After `triumvir backup close`, skip each step that your data shows. Then retry it."
+        }
+        _ if saga.undo && awaits_children(saga) => {
+            "End the child if it still runs. Undo its work and this step's own by hand. Then skip the compensation."
+        }
+        _ if is_at_join(saga) => {
+            "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
+        }
+        _ if saga.took_effect && !may_cancel(saga) => {
+            "Its work is there, but the cluster has not taken its result. Skip it as done, with a result that fits."
+        }
+        _ if saga.took_effect && current(saga).is_some_and(|step| !step.undo) => {
+            "Its work is there, and it has no compensation, so a cancel undoes only the steps before it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
+        }
+        _ if saga.took_effect => {
+            "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
+        }
+        _ if saga.undo && !is_at_call(saga) => {
+            "Look at your data, and repair the cause. Then retry the compensation. Skip it only if the step's work is undone."
+        }
+        _ if is_at_call(saga) && saga.failures > 0 => {
+            "Ask the provider about the call with this idempotency key. Then retry or skip it."
+        }
+        _ => "Look at your data, and repair the cause. Then retry or skip the step.",
     }
 }
 
@@ -209,8 +246,44 @@ fn may_turn(saga: &SagaView) -> bool {
 /// Whether a cancel would be accepted, and would be new.
 #[doc(hidden)]
 pub fn may_cancel(saga: &SagaView) -> bool {
-    saga.ended_millis.is_none() && saga.cause.is_none() && may_turn(saga)
+    // A last call that has chosen another step before may do so again.
+    let may_loop = saga.visit > Some(1) && current(saga).is_some_and(|step| !step.pivot);
+    let is_final = may_be_pivot(saga) && has_begun(saga) && !may_loop && !saga.restored;
+
+    saga.ended_millis.is_none() && saga.cause.is_none() && may_turn(saga) && !is_final
 }
+
+/// Whether a worker has had the current step, as far as the description shows.
+fn has_begun(saga: &SagaView) -> bool {
+    let has_progress = saga
+        .details
+        .as_ref()
+        .is_some_and(|details| details.progress.is_some());
+    let is_postponed = saga.state == "running" && saga.due_millis.is_some();
+    saga.transaction.is_some()
+        || saga.failures > 0
+        || saga.took_effect
+        || has_progress
+        || is_postponed
+}
+
+/// Whether a cancel waits for a call that a skip as refused would give up. Below feature level 12, such a skip loses the
+/// compensation, and no description has `cancel`.
+#[doc(hidden)]
+pub fn may_give_up(saga: &SagaView) -> bool {
+    saga.cancel == Some("accepted") && is_at_call(saga) && may_refuse(saga)
+}
+
+/// The step after the current one in the saga's list.
+#[doc(hidden)]
+pub fn next_step(saga: &SagaView) -> Option<&str> {
+    Some(&steps(saga).get(position(saga) + 1)?.name)
+}
+
+/// What an erasure does not reach.
+#[doc(hidden)]
+pub const NOT_ERASED: &str = "Its name and its outcome stay. Backups keep its data, and the rows of `triumvir_step` in your databases keep the \
+    results of local steps. docs/run/sagas.md#erase-a-saga says what to do about them, and when the data has left the replicas' files.";
 
 /// `attempt 2 at undo charge, by shop-7`.
 #[doc(hidden)]

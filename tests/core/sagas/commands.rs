@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use triumvir_tests::{FIRST, Left, Setup, System, binary, remove_variables, run, wait};
 
-use super::api::{Orders, call, step};
+use super::api::{Orders, PATIENT, call, step};
 
 /// Runs `line` in a shell, in the cluster's directory, and checks its exit status. Returns stdout and stderr.
 async fn shell(system: &System, status: i32, line: &str) -> anyhow::Result<String> {
@@ -98,6 +98,190 @@ async fn commands_lead_sagas_to_their_ends() -> anyhow::Result<()> {
         ensure!(!text.contains("secret-"), "{name}: {text}");
     }
     Ok(())
+}
+
+/// Runs the command that `saga show` prints for `name` after `label`.
+async fn follow_hint(system: &System, name: &str, label: &str) -> anyhow::Result<String> {
+    let shown = shell(system, 0, &format!("triumvir saga show {name}")).await?;
+    let hint = shown.lines().find_map(|line| line.split_once(label));
+    shell(system, 0, hint.with_context(|| shown.clone())?.1).await
+}
+
+/// Proves: a prefix finds open and ended sagas, newest first and page by page. An erasure says what it leaves.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_are_found_and_erased() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    for name in ["order/ann-2", "order/bob", "trip/ann-3", "order/ann-1"] {
+        system
+            .run_ok(&["saga", "start", name, "--input", "987654321"])
+            .await?;
+    }
+    system.run_ok(&["saga", "cancel", "order/ann-2"]).await?;
+    for (options, wanted) in [
+        ("--prefix ann", "order/ann-1 trip/ann-3 order/ann-2"),
+        ("--prefix ann --kind order", "order/ann-1 order/ann-2"),
+        ("--prefix ann --limit 1 --after order/ann-1", "trip/ann-3"),
+        ("--prefix ann --stuck", ""),
+        ("--newest", "order/ann-1 trip/ann-3 order/bob"),
+    ] {
+        let said = shell(&system, 0, &format!("triumvir saga list {options}")).await?;
+        let names = said
+            .lines()
+            .filter_map(|line| line.split_whitespace().next());
+        let names = names.filter(|word| word.contains('/'));
+        ensure!(names.eq(wanted.split_whitespace()), "{options}: {said}");
+    }
+    let erasures = [
+        ("erase order/ann-1 --because asked", 5, "TV0064"),
+        ("erase order/ann-2", 2, "--because"),
+        ("show order/ann-2", 0, "987654321"),
+        ("erase order/ann-2 --because asked", 0, "triumvir_step"),
+        ("show order/ann-2", 0, "only its outcome is known"),
+    ];
+    check(&system, &erasures).await
+}
+
+/// Proves: a schedule keeps its policies and its pause when it is set again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_has_policies_and_a_pause() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let set = "schedule report/leap '0 0 29 2 *'";
+    let commands = [
+        (set, 0, "no limit"),
+        (&format!("{set} --overlap skip --catch-up 1h"), 0, "skip"),
+        ("pause report/leap", 0, "paused"),
+        (set, 0, "paused"),
+        ("resume report/leap", 0, "report/leap"),
+        ("pause report/other", 5, "report/other"),
+    ];
+    check(&system, &commands).await?;
+    let all = system.client.sagas().schedules("report").await?;
+    ensure!(
+        !all[0].paused && all[0].catch_up_millis == Some(3_600_000),
+        "{all:?}"
+    );
+    Ok(())
+}
+
+/// Proves: a cancel of many sagas says what has become of each. The hints compensate a call that may have had its effect, and
+/// offer no cancel that would be refused.
+#[tokio::test(flavor = "multi_thread")]
+async fn cancels_tell_the_truth_and_hints_compensate() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let mail = json!({"name": "mail", "kind": "call", "timeout_millis": PATIENT});
+    let plan = [call("charge"), mail];
+    orders.start("late").await?;
+    orders.run(&plan, "charge", json!([])).await?;
+    let mail = orders.claim(&plan, "mail").await?;
+    orders.start("fatal").await?;
+    let charge = orders.claim(&plan, "charge").await?;
+    orders.abort(&charge, json!({"fatal": "no JSON"})).await?;
+    check(&system, &[("show order/fatal", 0, "and mail follows:")]).await?;
+    follow_hint(&system, "order/fatal", "to undo the saga:").await?;
+    orders.run(&plan, "undo charge", json!([])).await?;
+
+    orders.start("failing").await?;
+    let charge = orders.claim(&plan, "charge").await?;
+    orders.abort(&charge, json!({"error": "down"})).await?;
+    orders.start("new").await?;
+    let said = shell(&system, 0, "triumvir saga cancel --open --kind order --yes").await?;
+    for words in [
+        "asked to cancel 3",
+        "1 undone",
+        "1 still waiting",
+        "1 refused",
+    ] {
+        ensure!(said.contains(words), "{said}");
+    }
+    let said = follow_hint(&system, "order/failing", "to give the call up:").await?;
+    ensure!(said.contains("accepted"), "{said}");
+    orders.run(&plan, "undo charge", json!([])).await?;
+
+    orders
+        .abort(&mail, json!({"took_effect": "no JSON"}))
+        .await?;
+    let said = shell(&system, 0, "triumvir saga show order/late").await?;
+    ensure!(said.contains("too late"), "{said}");
+    ensure!(
+        !said.contains("saga cancel") && !said.contains("--as refused"),
+        "{said}"
+    );
+    Ok(())
+}
+
+/// Proves: `show` names a limit that holds a step back, and lets a skip choose where the step does.
+#[tokio::test(flavor = "multi_thread")]
+async fn hints_know_limits_and_choices() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let claim = json!({"worker": "w-1", "at_once": 1, "steps": [step("ship"), step("refund")]});
+    orders.start("1").await?;
+    let first = orders.claim_as(&claim, "ship").await?;
+    orders.start("2").await?;
+    // The limit is the cause only while a worker is free.
+    let operator = async {
+        wait("the limit to be named", async || {
+            let said = shell(&system, 0, "triumvir saga show order/2").await?;
+            Ok(said.contains("`at_once`").then_some(()).ok_or(said))
+        })
+        .await?;
+        check(&system, &[("plans", 0, "running: w-1")]).await?;
+        orders.choose(&first, json!({"end": true})).await
+    };
+    let (_, second) = tokio::try_join!(operator, orders.claim_as(&claim, "ship"))?;
+    orders.abort(&second, json!({"stuck": "look"})).await?;
+    check(&system, &[("show order/2", 0, "--go-to STEP")]).await?;
+    let said = follow_hint(&system, "order/2", "no step follows:").await?;
+    ensure!(said.contains("order/2 is done"), "{said}");
+    Ok(())
+}
+
+/// Proves: for a saga whose release is gone, `show` offers a move and no skip. Sagas are moved alone and together.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_of_another_plan_are_moved() -> anyhow::Result<()> {
+    let system = System::start_with(Setup::clear_text()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let new = orders.strand(&["1", "2", "3"]).await?;
+    let operator = async {
+        orders.wait_for("1", "other_plan", true).await?;
+        let said = shell(&system, 0, "triumvir saga show order/1").await?;
+        ensure!(said.contains("release") && !said.contains("skip"), "{said}");
+        follow_hint(&system, "order/1", "to move it:").await?;
+        let all = "move --unserved --kind order --because gone";
+        check(
+            &system,
+            &[
+                (all, 2, "would move 2"),
+                (&format!("{all} --yes"), 0, "moved 2"),
+            ],
+        )
+        .await
+    };
+    let worker = async {
+        for _ in 0..3 {
+            orders.claim_as(&new, "ship").await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(operator, worker).map(drop)
+}
+
+impl Orders {
+    /// Leaves these sagas at `ship`. Returns the claim of a release that has other steps before and after that one.
+    pub(crate) async fn strand(&self, keys: &[&str]) -> anyhow::Result<Value> {
+        let old = json!({"version": 1, "steps": [step("pack"), step("ship")]});
+        let mut attempts = Vec::new();
+        for key in keys {
+            self.start(key).await?;
+            attempts.push(self.claim_as(&old, "pack").await?);
+        }
+        for attempt in &attempts {
+            self.commit(attempt, json!([])).await?;
+        }
+        let steps = ["screen", "pack", "ship", "refund"].map(step);
+        Ok(json!({"version": 2, "worker": "<b>new", "steps": steps}))
+    }
 }
 
 /// Waits until the only replica has these lines in its metrics, each after `triumvir_saga`.

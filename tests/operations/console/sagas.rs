@@ -1,7 +1,6 @@
 //! The pages of sagas.
 
 use anyhow::{Context as _, ensure};
-use futures::future::try_join_all;
 use reqwest::StatusCode;
 use reqwest::header::LOCATION;
 use serde_json::json;
@@ -22,8 +21,12 @@ async fn a_stuck_saga_is_retried_and_skipped() -> anyhow::Result<()> {
     let browser = Browser::open(&system).await?;
     let (sagas, cluster) = (system.client.sagas(), &mut system.cluster);
     sagas.start(NAME, json!("<b>é")).await?;
-    let others: Vec<_> = (10..31).map(|key| format!("bill/{key}")).collect();
-    try_join_all(others.iter().map(|name| sagas.start(name, 0))).await?;
+    // The oldest one is on the second page, whatever order those of one millisecond have.
+    sagas.start("bill/30", 0).await?;
+    browser.wait(cluster, "sagas", &["bill/30"]).await?;
+    for key in 10..30 {
+        sagas.start(&format!("bill/{key}"), 0).await?;
+    }
     let stop = async || {
         let why = json!({"stuck": format!("<b>é{}", "x".repeat(300))});
         orders.abort(&orders.claim(&plan, "pack").await?, why).await
@@ -185,4 +188,87 @@ async fn a_saga_is_signalled_cancelled_and_terminated() -> anyhow::Result<()> {
             &["Cancel saga order/1: asked"],
         )
         .await
+}
+
+impl Browser {
+    /// Sends a form, and returns whether its action was done.
+    async fn submit(&self, path: &str, form: &[(&str, &str)]) -> anyhow::Result<bool> {
+        let request = self.client.post(format!("{}{path}", self.url));
+        Ok(request.form(form).send().await?.status() == StatusCode::SEE_OTHER)
+    }
+}
+
+/// Proves: an ended saga is found by the beginning of its key, which stays text, and is erased. A schedule is paused and resumed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saga_is_found_and_erased_and_a_schedule_paused() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::clear_text()).await?;
+    let browser = Browser::open(&system).await?;
+    let (sagas, cluster) = (system.client.sagas(), &mut system.cluster);
+    sagas.start(NAME, json!("Elm Street")).await?;
+    sagas.start("order/other", 0).await?;
+    sagas.cancel(NAME).await?;
+    browser.wait(cluster, "search?id=z", &["prefix=z"]).await?;
+    browser
+        .wait(cluster, "saga/order%2Fz", &["prefix=z"])
+        .await?;
+    let search = "sagas?prefix=z%2F..%2F%3Cb%3E%C3%A9";
+    let list = browser.read_with(cluster, search, &[SEGMENT]).await?;
+    ensure!(
+        !list.contains("order/other") && !list.contains("<b>é"),
+        "{list}"
+    );
+    let (page, erase) = (format!("saga/{SEGMENT}"), format!("erase/{SEGMENT}"));
+    browser
+        .wait(cluster, &page, &["Elm Street", &erase])
+        .await?;
+    browser.wait(cluster, &erase, &["triumvir_step"]).await?;
+    ensure!(!browser.submit(&erase, &[]).await?);
+    ensure!(browser.submit(&erase, &[("because", "asked")]).await?);
+    browser.wait(cluster, &page, &["only its outcome"]).await?;
+
+    sagas
+        .schedule("report/leap", "0 0 29 2 *", "UTC", 0)
+        .await?;
+    for (verb, paused) in [("pause", true), ("resume", false)] {
+        let action = format!("{verb}-schedule/report%2Fleap");
+        browser.wait(cluster, "schedules", &[&action]).await?;
+        ensure!(browser.submit(&action, &[]).await?);
+        ensure!(sagas.schedules("report").await?[0].paused == paused);
+    }
+    browser.check_screens(["schedules".to_owned()].into_iter())
+}
+
+/// Proves: the plans name their workers, as text. A saga whose release is gone is moved, and a skip chooses what follows.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saga_is_moved_to_the_plan_of_the_workers() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::clear_text()).await?;
+    let (orders, browser) = (Orders::at(&system, &FIRST)?, Browser::open(&system).await?);
+    let (new, cluster) = (orders.strand(&["1"]).await?, &mut system.cluster);
+    let operator = async {
+        browser
+            .wait(cluster, "saga/order%2F1", &["move/order%2F1"])
+            .await?;
+        ensure!(
+            browser
+                .submit("move/order%2F1", &[("because", "gone")])
+                .await?
+        );
+        Ok(())
+    };
+    let ((), ship) = tokio::try_join!(operator, orders.claim_as(&new, "ship"))?;
+    let plans = browser
+        .read_with(cluster, "plans", &["screen (undo)", ";new"])
+        .await?;
+    ensure!(!plans.contains("<b>new"), "{plans}");
+    browser.check_screens(["plans".to_owned()].into_iter())?;
+    orders.abort(&ship, json!({"stuck": "look"})).await?;
+    let skip = "skip/order%2F1/ship";
+    browser
+        .wait(cluster, skip, &["refund, the next of the list"])
+        .await?;
+    for (follows, is_done) in [("?", false), ("/", true)] {
+        let form = [("ends", "done"), ("follows", follows), ("because", "sent")];
+        ensure!(browser.submit(skip, &form).await? == is_done);
+    }
+    orders.wait_for("1", "state", "done").await.map(drop)
 }

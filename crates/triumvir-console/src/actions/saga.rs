@@ -1,9 +1,9 @@
-//! What an operator can do with a saga.
+//! What an operator can do with a saga or a schedule.
 
 use triumvir_client::Client;
 use triumvir_terminal::sagas as say;
 use triumvir_wire::sagas::SagaView;
-use triumvir_wire::v1::SagaSkip;
+use triumvir_wire::v1::{SagaGoto, SagaSkip};
 
 use super::{Entered, Form, NotDone};
 use crate::cards::{Card, Tone};
@@ -11,6 +11,10 @@ use crate::look::Look;
 use crate::pages::saga;
 use crate::source::Source;
 use crate::words::segment;
+
+/// Two values of the field `follows` that are no step's name.
+const UNCHOSEN: &str = "?";
+const LAST: &str = "/";
 
 /// A step is named in the page's address, so that an old page cannot act on a later one.
 #[derive(Clone, Debug)]
@@ -24,6 +28,8 @@ pub(crate) enum Verb {
     Signal(String),
     Cancel,
     Terminate,
+    Move,
+    Erase,
 }
 
 pub(super) fn path(name: &str) -> String {
@@ -52,6 +58,8 @@ pub(super) async fn page(
         Verb::Signal(wait) if is_open && say::signals(&saga).contains(wait) => signal(&saga, wait),
         Verb::Cancel if say::may_cancel(&saga) => cancel(&saga),
         Verb::Terminate if is_open => terminate(&saga),
+        Verb::Move if is_open => move_to_current_plan(&saga),
+        Verb::Erase if !is_open => erase(&saga),
         _ => {
             return (
                 saga::card(&saga).says("It has moved on.", "So this is no longer possible."),
@@ -107,15 +115,15 @@ fn skip(saga: &SagaView, step: &str) -> (Card, Form) {
     };
     let card = Card::new(Tone::Bad, format!("Skip {what} {step} in {}?", saga.name));
     let mut counts_as = vec![("done", "its work is there")];
-    counts_as.extend(say::may_refuse(saga).then_some(("refused", "undo the steps before it")));
+    let refused = match say::may_give_up(saga) {
+        true => "give the call up, and run all compensations",
+        false => "it has had no effect, so undo the saga",
+    };
+    counts_as.extend(say::may_refuse(saga).then_some(("refused", refused)));
     let lose = "It never runs again, and nothing checks your choice against your data. A skip cannot be taken back.";
-    let choice = "A step that is done is followed by the next of the list. To choose another, use `triumvir saga skip --go-to`.";
     let form = Form {
-        lose: [lose]
-            .into_iter()
-            .chain((!saga.undo).then_some(choice))
-            .map(Into::into)
-            .collect(),
+        lose: vec![lose.to_owned()],
+        follows: follows(saga),
         because: true,
         counts_as,
         result: (!saga.undo).then_some("Its result as JSON, if other steps read it"),
@@ -123,6 +131,22 @@ fn skip(saga: &SagaView, step: &str) -> (Card, Form) {
         ..Form::default()
     };
     (card.says("Look at your data first.", rest), form)
+}
+
+/// The first entry is the default. A step that chooses has none.
+fn follows(saga: &SagaView) -> Vec<(String, String)> {
+    let first = match say::next_step(saga) {
+        _ if saga.undo => return Vec::new(),
+        _ if saga.chooses => (UNCHOSEN, "choose, as its code does".to_owned()),
+        Some(next) => ("", format!("{next}, the next of the list")),
+        None => ("", "nothing, as it is the last of the list".to_owned()),
+    };
+    let steps = saga.details.iter().flat_map(|details| &details.steps);
+    let steps = steps.map(|step| (step.name.as_str(), step.name.clone()));
+    let last = (LAST, "nothing: the saga is done".to_owned());
+    let all = [first].into_iter().chain(steps).chain([last]);
+    all.map(|(value, meaning)| (value.to_owned(), meaning))
+        .collect()
 }
 
 fn signal(saga: &SagaView, wait: &str) -> (Card, Form) {
@@ -160,7 +184,8 @@ fn cancel(saga: &SagaView) -> (Card, Form) {
         button: "Cancel the saga".to_owned(),
         ..Form::default()
     };
-    let rest = "An attempt that is out ends first, and may take the saga past its pivot.";
+    let rest =
+        "A step that has begun ends first. The saga's page says if that makes the cancel too late.";
     (card.says("", rest), form)
 }
 
@@ -178,10 +203,68 @@ fn terminate(saga: &SagaView) -> (Card, Form) {
     (
         card.says(
             "You then repair its data yourself.",
-            "To undo it, cancel it instead.",
+            if say::may_cancel(saga) {
+                "To undo it, cancel it instead."
+            } else {
+                ""
+            },
         ),
         form,
     )
+}
+
+fn move_to_current_plan(saga: &SagaView) -> (Card, Form) {
+    let card = Card::new(
+        Tone::Bad,
+        format!("Move {} to the plan that new sagas get?", saga.name),
+    );
+    let lose = "Its path may be one that no release has: it does not run the steps that this plan has before its current one.";
+    let form = Form {
+        lose: vec![lose.to_owned()],
+        because: true,
+        button: "Move it".to_owned(),
+        ..Form::default()
+    };
+    let rest = "To let it end in its own plan, start a worker of its release instead.";
+    (card.says("It goes on at its current step.", rest), form)
+}
+
+fn erase(saga: &SagaView) -> (Card, Form) {
+    let card = Card::new(Tone::Bad, format!("Erase {}?", saga.name));
+    let lose = "Its input, results, signals and errors, and those of its children and their histories. This cannot be taken back.";
+    let form = Form {
+        lose: vec![lose.to_owned()],
+        because: true,
+        button: "Erase it".to_owned(),
+        ..Form::default()
+    };
+    (card.says("", say::NOT_ERASED), form)
+}
+
+pub(super) fn pause_page(name: &str, paused: bool) -> (Card, Option<Form>) {
+    let (verb, rest) = match paused {
+        true => (
+            "Pause",
+            "Its open sagas go on. A deploy does not end the pause.",
+        ),
+        false => ("Resume", "It starts a saga at its next time."),
+    };
+    let form = Form {
+        lose: vec!["The times that pass during the pause get no saga.".to_owned()],
+        button: format!("{verb} it"),
+        back: "schedules".to_owned(),
+        ..Form::default()
+    };
+    let card = Card::new(Tone::Wait, format!("{verb} the schedule {name}?"));
+    (card.says("", rest), Some(form))
+}
+
+pub(super) async fn pause(client: &Client, name: &str, paused: bool) -> Result<(), NotDone> {
+    match paused {
+        true => client.sagas().pause_schedule(name).await?,
+        false => client.sagas().resume_schedule(name).await?,
+    };
+    Ok(())
 }
 
 pub(super) async fn act(
@@ -206,6 +289,8 @@ pub(super) async fn act(
         Verb::Cancel if because.is_empty() => return Err("say why".to_owned().into()),
         Verb::Cancel => sagas.cancel_because(name, because).await?,
         Verb::Terminate => sagas.terminate(name, because).await?,
+        Verb::Move => sagas.move_to_current_plan(name, because).await?,
+        Verb::Erase => sagas.erase(name, because).await?,
         Verb::Skip { step, visit, undo } => {
             let refused = match entered.ends.as_str() {
                 "done" => false,
@@ -213,9 +298,16 @@ pub(super) async fn act(
                 "refused" => return Err("a refused step has no result".to_owned().into()),
                 _ => return Err("choose how it counts".to_owned().into()),
             };
+            let choice = match entered.follows.as_str() {
+                _ if refused => None,
+                "" => None,
+                UNCHOSEN => return Err("choose what follows".to_owned().into()),
+                LAST => Some(SagaGoto::default()),
+                step => Some(SagaGoto { step: step.into() }),
+            };
             let skip = SagaSkip {
                 visit: *visit,
-                choice: None,
+                choice,
                 force: false,
                 step: step.clone(),
                 undo: *undo,

@@ -99,6 +99,10 @@ fn link(finding: &Finding) -> Option<(String, String)> {
         "sagas-unclaimed" | "sagas-plans" | "sagas-unheard" => {
             (format!("sagas?kind={subject}"), "Sagas of this kind")
         }
+        "sagas-unserved" => (
+            format!("sagas?show=unserved&kind={subject}"),
+            "Unserved sagas",
+        ),
         "sagas-near-limit" => ("sagas?show=open".to_owned(), "Open sagas"),
         // Not `outbox-full`, which is about the adapter of a broker.
         "outbox-stalled"

@@ -20,6 +20,7 @@ struct Page {
     frame: Frame,
     card: Card,
     saga: Option<SagaView>,
+    may_erase: bool,
 }
 
 pub(super) async fn page(
@@ -33,7 +34,13 @@ pub(super) async fn page(
         Err(card) => (*card, None),
     };
     let frame = frame.titled(&card.heading);
-    Page { frame, card, saga }.render()
+    Page {
+        frame,
+        card,
+        saga,
+        may_erase: look.finds_sagas,
+    }
+    .render()
 }
 
 pub(crate) fn card(saga: &SagaView) -> Card {
@@ -53,7 +60,7 @@ pub(crate) async fn describe(
         Ok(saga) => Ok(saga.into()),
         Err(failure) if matches!(failure.code, Code::UnknownSaga | Code::Malformed) => {
             let card = Card::new(Tone::None, format!("There is no saga {name}"));
-            Err(card
+            Err(super::sagas::offer_search(card, look, name)
                 .says(
                     "",
                     "It was never started, or it has ended and is forgotten.",

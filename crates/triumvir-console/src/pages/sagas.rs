@@ -8,7 +8,7 @@ use triumvir_wire::sagas::SagaView;
 use triumvir_wire::v1::{ListSagasRequest, SagaKind};
 
 use super::Frame;
-use crate::cards::{Card, Tone, findings, sagas};
+use crate::cards::{Card, Todo, Tone, findings, sagas};
 use crate::look::Look;
 use crate::source::Source;
 use crate::words::segment;
@@ -17,7 +17,7 @@ use crate::words::segment;
 const SHOWN: [(&str, &str); 5] = [
     ("stuck", "Stuck"),
     ("failing", "Last attempt failed"),
-    ("unserved", "No worker has the step"),
+    ("unserved", "No worker can serve the step"),
     ("open", "Open"),
     ("all", "Open and ended"),
 ];
@@ -32,7 +32,9 @@ pub(crate) struct Filter {
     kind: String,
     step: String,
     show: String,
+    prefix: String,
     after: String,
+    after_millis: u64,
 }
 
 #[derive(Template)]
@@ -40,6 +42,7 @@ pub(crate) struct Filter {
 struct Page<'a> {
     frame: Frame,
     card: Card,
+    look: &'a Look,
     kinds: &'a [SagaKind],
     filter: &'a Filter,
     /// `None` if there is nothing to ask for, or no answer.
@@ -63,7 +66,7 @@ pub(super) async fn page(
     let (card, groups) = match &look.sagas.unknown {
         Some(failure) => (super::unanswered(failure), None),
         None if kinds.is_empty() => (none(look), None),
-        None => match filter.groups(source).await {
+        None => match filter.groups(source, look.finds_sagas).await {
             Ok(groups) => (card(look), Some(groups)),
             Err(failure) => (super::unanswered(&failure), None),
         },
@@ -75,6 +78,7 @@ pub(super) async fn page(
     Page {
         frame,
         card,
+        look,
         kinds,
         filter,
         groups,
@@ -90,6 +94,28 @@ pub(super) fn none(look: &Look) -> Card {
     Card::new(Tone::None, "The cluster has no sagas").says("", rest)
 }
 
+/// The path of the search for the beginning of a key, or of a name with its kind.
+pub(super) fn beginning_with(text: &str) -> String {
+    let (kind, key) = text.split_once('/').unwrap_or(("", text));
+    format!("sagas?kind={}&prefix={}", segment(kind), segment(key))
+}
+
+/// Adds that search to the card for a `text` that names nothing.
+pub(super) fn offer_search(card: Card, look: &Look, text: &str) -> Card {
+    if !look.finds_sagas || look.sagas.kinds.is_empty() {
+        return card;
+    }
+    card.asks(Todo {
+        heading: "Is it the beginning of a saga's key?".to_owned(),
+        commands: Vec::new(),
+        text: String::new(),
+        link: Some((
+            beginning_with(text),
+            "Find the sagas that begin like this".into(),
+        )),
+    })
+}
+
 fn card(look: &Look) -> Card {
     match findings::cards(look, |one| one.kind.starts_with("sagas-")).next() {
         Some(card) => Card { todo: None, ..card },
@@ -99,10 +125,11 @@ fn card(look: &Look) -> Card {
 }
 
 impl Filter {
-    /// Each saga is only in the first group that lists it.
-    async fn groups(&self, source: &Source) -> Result<Vec<Group>, Failure> {
+    /// Each saga is only in the first group that lists it. Without `newest`, they are in the order of their names.
+    async fn groups(&self, source: &Source, newest: bool) -> Result<Vec<Group>, Failure> {
         let (shown, limit) = match SHOWN.iter().position(|(show, _)| *show == self.show) {
             Some(at) => (&SHOWN[at..=at], ROWS),
+            None if !self.prefix.trim().is_empty() => (&SHOWN[4..], ROWS),
             None => (&SHOWN[..4], FIRST_ROWS),
         };
         let mut groups: Vec<Group> = Vec::new();
@@ -116,12 +143,16 @@ impl Filter {
                 ended: show == "all",
                 limit,
                 after: self.after.clone(),
+                after_millis: self.after_millis,
+                prefix: self.prefix.trim().to_owned(),
+                newest,
             };
             let listed = source.patient_client().sagas().search(request).await?;
             let more = listed.sagas.last().filter(|_| listed.more).map(|last| {
-                let [kind, step, after] =
-                    [&self.kind, &self.step, &last.name].map(|text| segment(text));
-                format!("show={show}&kind={kind}&step={step}&after={after}")
+                let [kind, step, prefix, after] =
+                    [&self.kind, &self.step, &self.prefix, &last.name].map(|text| segment(text));
+                let at = if newest { last.started_millis } else { 0 };
+format!("show={show}&kind={kind}&step={step}&prefix={prefix}&after={after}&after_millis={at}")
             });
             let mut sagas: Vec<_> = listed.sagas.into_iter().map(SagaView::from).collect();
             sagas.retain(|saga| {

@@ -54,13 +54,14 @@ struct Page {
 }
 
 /// The page for a text without an id.
-pub(super) fn page(search: &Search, frame: Frame) -> askama::Result<String> {
+pub(super) fn page(search: &Search, look: &Look, frame: Frame) -> askama::Result<String> {
     let why = parse_txn(search.id.trim()).err().unwrap_or_default();
     let card = Card::new(Tone::None, "That is not a transaction id or a saga").says(
         format!("{}.", capital(&why)),
         "The cluster does not know your order numbers: let the application log the id with each. You can paste a whole \
          line of a log, or the name of a prepared transaction. A saga's name has its kind: `order/42`.",
     );
+    let card = super::sagas::offer_search(card, look, search.id.trim());
     let frame = Frame {
         live: false,
         searched: search.id.clone(),

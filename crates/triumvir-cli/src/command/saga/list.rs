@@ -22,6 +22,12 @@ pub(crate) struct Args {
     /// Only sagas of this kind
     #[arg(long, value_parser = word)]
     kind: Option<String>,
+    /// Only those whose key begins like this. They are listed newest first, ended ones included
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// List them newest first, not in the order of their names
+    #[arg(long)]
+    newest: bool,
     /// Only those that may still run this step or its compensation
     #[arg(long, value_parser = word)]
     step: Option<String>,
@@ -31,13 +37,13 @@ pub(crate) struct Args {
     /// Only those whose last attempt has failed. With --stuck: both
     #[arg(long)]
     failing: bool,
-    /// Only those whose step no running worker has. With --stuck or --failing: both
+    /// Only those whose step no running worker can serve. With --stuck or --failing: both
     #[arg(long)]
     unserved: bool,
     /// Also the last 10,000 that have ended
     #[arg(long, conflicts_with_all = ["step", "stuck", "failing", "unserved"])]
     ended: bool,
-    /// The maximum number of sagas, in the order of their names
+    /// The maximum number of sagas
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
     /// Begin after this saga
@@ -54,13 +60,22 @@ pub(super) struct Listing {
 }
 
 pub(super) async fn run(args: Args, client: &Client, output: &Output) -> anyhow::Result<ExitCode> {
+    let newest = args.newest || args.prefix.is_some();
+    let only_open = args.step.is_some() || args.stuck || args.failing || args.unserved;
+    let after_millis = match &args.after {
+        Some(name) if newest => started(client, name).await?,
+        _ => 0,
+    };
     let request = ListSagasRequest {
         kind: args.kind.unwrap_or_default(),
         step: args.step.unwrap_or_default(),
         stuck: args.stuck,
         failing: args.failing,
         unserved: args.unserved,
-        ended: args.ended,
+        ended: args.ended || args.prefix.is_some() && !only_open,
+        prefix: args.prefix.unwrap_or_default(),
+        newest,
+        after_millis,
         limit: args.limit,
         after: args.after.unwrap_or_default(),
     };
@@ -74,6 +89,15 @@ pub(super) async fn run(args: Args, client: &Client, output: &Output) -> anyhow:
         ),
     })?;
     Ok(Exit::Ok.into())
+}
+
+async fn started(client: &Client, name: &str) -> Result<u64, Failure> {
+    match client.sagas().describe(name).await?.started_millis {
+        0 => Err(Failure::usage(format!(
+            "the start of {name} is no longer known, so --after needs another saga"
+        ))),
+        millis => Ok(millis),
+    }
 }
 
 /// Asks for as many pages as the request's limit needs.
@@ -95,6 +119,9 @@ pub(super) async fn fetch(
             });
         };
         request.after.clone_from(&last.name);
+        if request.newest {
+            request.after_millis = last.started_millis.unwrap_or_default();
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `triumvir saga retry`, `cancel`, `terminate` and `skip`, which act on one saga or on many.
+//! `triumvir saga retry`, `cancel`, `terminate`, `move` and `skip`, which act on one saga or on many.
 
 use std::process::ExitCode;
 
@@ -10,6 +10,7 @@ use triumvir_wire::sagas::SagaView;
 use triumvir_wire::v1::{ListSagasRequest, SagaDescription, SagaSkip};
 
 use super::arguments::{name, word};
+use super::cancels::Cancels;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -33,7 +34,7 @@ pub(crate) struct Selection {
     /// All sagas whose last attempt has failed, and that are not stuck
     #[arg(long, group = "which")]
     failing: bool,
-    /// All sagas of a kind whose step no running worker has
+    /// All sagas of a kind whose step no running worker can serve
     #[arg(long, group = "which", requires = "kind")]
     unserved: bool,
     /// All open sagas of a kind that are not stuck
@@ -56,6 +57,7 @@ pub(super) enum Verb<'a> {
     Retry,
     Cancel(&'a str),
     Terminate(&'a str),
+    Move(&'a str),
     Skip(&'a SagaSkip),
 }
 
@@ -69,6 +71,7 @@ impl Verb<'_> {
             Self::Retry => client.sagas().retry(name).await,
             Self::Cancel(because) => client.sagas().cancel_because(name, because).await,
             Self::Terminate(because) => client.sagas().terminate(name, because).await,
+            Self::Move(because) => client.sagas().move_to_current_plan(name, because).await,
             Self::Skip(skip) => client.sagas().resolve(name, Some(skip.clone())).await,
         }
     }
@@ -107,6 +110,11 @@ impl Verb<'_> {
                 "terminate",
                 "terminated",
                 "they then stay half done: no compensation runs",
+            ],
+            Self::Move(_) => [
+                "move",
+                "moved",
+                "they do not run the steps that the plan has before their current one",
             ],
             Self::Skip(_) => ["skip", "skipped", "nothing checks a skip against your data"],
         }
@@ -172,16 +180,19 @@ pub(super) async fn run(
     }
     let requests = stream::iter(&chosen).map(|saga| verb.send_to(client, saga));
     let mut answers = requests.buffer_unordered(AT_ONCE);
-    let (mut accepted, mut refused) = (0, 0);
+    let (mut accepted, mut refusals, mut cancels) = (0, Vec::new(), Cancels::default());
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(_) => accepted += 1,
-            // It has ended or passed its pivot.
+            Ok(saga) => {
+                accepted += 1;
+                cancels.add(&saga.into());
+            }
+            // It has ended, has passed its pivot, or does not fit the plan.
             Err(failure)
                 if failure.code == Code::SagaConflict
-                    && matches!(verb, Verb::Cancel(_) | Verb::Terminate(_)) =>
+                    && matches!(verb, Verb::Cancel(_) | Verb::Terminate(_) | Verb::Move(_)) =>
             {
-                refused += 1
+                refusals.push(failure)
             }
             Err(failure) if accepted == 0 => return Err(Failure::from(failure).into()),
             Err(failure) => {
@@ -194,11 +205,25 @@ pub(super) async fn run(
             }
         }
     }
+    let refused = refusals.len() as u64;
     let mut counts = json!({ done: accepted });
     let mut text = format!("{done} {}", number(accepted));
-    if refused > 0 {
-        counts["too_late"] = refused.into();
-        text += &format!("; for {}, it was too late", number(refused));
+    match (verb, refusals.pop()) {
+        (Verb::Cancel(_), _) => {
+            cancels.too_late = refused;
+            output.show(&cancels, || cancels.text(&remark))?;
+            return Ok(Exit::Ok.into());
+        }
+        (_, None) => {}
+        (Verb::Move(_), Some(last)) if accepted == 0 => return Err(Failure::from(last).into()),
+        (Verb::Move(_), Some(last)) => {
+            counts["refused"] = refused.into();
+            text += &format!("; {refused} cannot be moved ({})", last.detail);
+        }
+        (_, Some(_)) => {
+            counts["too_late"] = refused.into();
+            text += &format!("; for {}, it was too late", number(refused));
+        }
     }
     output.show(&counts, || format!("{text}{remark}"))?;
     Ok(Exit::Ok.into())

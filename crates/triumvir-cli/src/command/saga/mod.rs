@@ -1,6 +1,7 @@
 //! `triumvir saga`: starts, shows and repairs sagas.
 
 mod arguments;
+mod cancels;
 mod list;
 mod many;
 mod plans;
@@ -13,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use triumvir_client::{Applied, Client, SagaSignal};
-use triumvir_terminal::sagas::headline;
+use triumvir_terminal::sagas::{NOT_ERASED, headline};
 use triumvir_wire::sagas::SagaView;
 use triumvir_wire::v1::{SagaDescription, SagaGoto, SagaSkip};
 
@@ -40,8 +41,9 @@ Example:
   triumvir saga signal order/42 approved --value '{\"by\": \"ann\"}'";
 
 const CANCEL_HELP: &str = "\
-An attempt that is out ends first, and may take the saga past its pivot. A saga that may be half done stays
-stuck. `triumvir saga show --wait` tells the outcome.
+An attempt that is out ends first. A call that has begun is usually retried until it answers, unless
+`triumvir saga skip --as refused` gives it up. A saga that may be half done stays stuck.
+`triumvir saga show --wait` tells the outcome.
 
 Examples:
   triumvir saga cancel order/42
@@ -61,6 +63,14 @@ still take effect. To undo a saga, use `triumvir saga cancel`.
 
 Example:
   triumvir saga terminate order/42 --because 'repaired by hand'";
+
+const MOVE_HELP: &str = "\
+The saga goes on at its current step. It does not run the steps that the plan has before that one, so
+check that the later steps can do without them. `triumvir saga plans` shows the plans.
+
+Examples:
+  triumvir saga move order/42 --because 'version 1 does not come back'
+  triumvir saga move --unserved --kind order --because 'version 1 does not come back' --yes";
 
 const SKIP_HELP: &str = "\
 Nothing checks this against your data, so look there first. After a restore of the cluster, the
@@ -111,7 +121,7 @@ pub(crate) enum SagaCommand {
         #[arg(long, value_name = "JSON", value_parser = json, allow_negative_numbers = true)]
         or_start: Option<String>,
     },
-    /// Undo sagas, unless they are past their pivot
+    /// Undo sagas, unless it is too late
     #[command(after_help = CANCEL_HELP)]
     Cancel {
         #[command(flatten)]
@@ -129,6 +139,24 @@ pub(crate) enum SagaCommand {
         #[arg(long, value_name = "TEXT")]
         because: String,
     },
+    /// Give open sagas the plan that new sagas get
+    #[command(after_help = MOVE_HELP)]
+    Move {
+        #[command(flatten)]
+        sagas: Selection,
+        /// Why, for the audit log
+        #[arg(long, value_name = "TEXT")]
+        because: String,
+    },
+    /// Erase the data of an ended saga, its children and their histories
+    #[command(after_help = NOT_ERASED)]
+    Erase {
+        #[command(flatten)]
+        saga: Named,
+        /// Why, for the audit log
+        #[arg(long, value_name = "TEXT")]
+        because: String,
+    },
     /// Run the current step of stuck or failing sagas now
     #[command(after_help = RETRY_HELP)]
     Retry(Selection),
@@ -139,6 +167,10 @@ pub(crate) enum SagaCommand {
     Skip(SkipArgs),
     /// Start a saga at each time of a cron expression
     Schedule(schedules::Set),
+    /// Let a schedule start no sagas until it is resumed
+    Pause(schedules::Named),
+    /// End the pause of a schedule. The times that have passed are left out
+    Resume(schedules::Named),
     /// Remove a schedule. Its sagas go on
     Unschedule(schedules::Named),
     /// List the schedules, with their next times
@@ -199,7 +231,7 @@ pub(crate) struct SkipArgs {
 enum End {
     /// Its work is there. The saga goes on
     Done,
-    /// Nothing of its work is there. The earlier steps are undone
+    /// Nothing of its work is there. The earlier steps are undone. From feature level 12, a call that has begun is compensated, too
     Refused,
 }
 
@@ -238,6 +270,8 @@ pub(crate) async fn run(
                 .await
         }
         SagaCommand::Schedule(args) => return schedules::set(args, client, output).await,
+        SagaCommand::Pause(args) => return schedules::pause(args, client, output).await,
+        SagaCommand::Resume(args) => return schedules::resume(args, client, output).await,
         SagaCommand::Unschedule(args) => return schedules::remove(args, client, output).await,
         SagaCommand::Schedules(args) => return schedules::list(args, client, output).await,
         SagaCommand::Cancel { sagas, because } => {
@@ -245,6 +279,15 @@ pub(crate) async fn run(
         }
         SagaCommand::Terminate { sagas, because } => {
             return act(&sagas, Verb::Terminate(&because), client, output).await;
+        }
+        SagaCommand::Move { sagas, because } => {
+            return act(&sagas, Verb::Move(&because), client, output).await;
+        }
+        SagaCommand::Erase { saga, because } => {
+            let erased = sagas.erase(&saga.name, &because).await;
+            let saga = SagaView::from(erased.map_err(Failure::from)?);
+            output.show(&saga, || format!("erased {}\n\n{NOT_ERASED}", saga.name))?;
+            return Ok(Exit::Ok.into());
         }
         SagaCommand::Retry(sagas) => return act(&sagas, Verb::Retry, client, output).await,
         SagaCommand::Plans(args) => return plans::run(args, client, output).await,

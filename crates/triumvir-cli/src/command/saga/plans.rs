@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use serde_json::json;
 use triumvir_client::Client;
-use triumvir_wire::sagas::{PlanView, StepView};
+use triumvir_terminal::sagas::plans as say;
+use triumvir_wire::sagas::PlanView;
 
 use super::arguments::word;
 use crate::exit::Exit;
@@ -17,7 +18,7 @@ pub(crate) struct Args {
     /// Only those of this kind of sagas
     #[arg(long, value_parser = word)]
     kind: Option<String>,
-    /// First withdraw those whose workers are gone, as after a rollback. New sagas then lack their steps
+    /// First withdraw those whose workers are gone. New sagas then lack their steps
     #[arg(long, requires = "kind")]
     forget: bool,
 }
@@ -47,43 +48,15 @@ fn text(plans: &[PlanView], output: &Output) -> String {
         "for new sagas",
     ]);
     for plan in plans {
-        let retired = plan.retired.iter().map(|name| format!("{name} (retired)"));
-        let steps: Vec<_> = plan.steps.iter().map(step).chain(retired).collect();
         table.add_row([
             plan.kind.clone(),
             plan.version
                 .map_or("none".to_owned(), |version| version.to_string()),
-            steps.join(", "),
+            say::steps(plan),
             plan.within_millis.map(view::millis).unwrap_or_default(),
-            match (&plan.worker, plan.running) {
-                (_, false) => "gone".to_owned(),
-                (None, true) => "running".to_owned(),
-                (Some(name), true) => format!("running, such as {name}"),
-            },
-            plan.objection
-                .as_ref()
-                .map_or("yes".to_owned(), |why| format!("no: {why}")),
+            view::plain(&say::workers(plan)),
+            say::for_new_sagas(plan),
         ]);
     }
     table.trim_fmt()
-}
-
-/// `ship`, or `charge (call, undo)`.
-fn step(step: &StepView) -> String {
-    let signals = format!("for {}", step.signals.join(" or "));
-    let marks = [
-        (step.kind, step.kind != "step"),
-        (&signals, !step.signals.is_empty()),
-        ("for children", step.children),
-        ("undo", step.undo),
-        ("pivot", step.pivot),
-    ];
-    let marks: Vec<_> = marks
-        .iter()
-        .filter_map(|(mark, has)| has.then_some(*mark))
-        .collect();
-    match marks.is_empty() {
-        true => step.name.clone(),
-        false => format!("{} ({})", step.name, marks.join(", ")),
-    }
 }

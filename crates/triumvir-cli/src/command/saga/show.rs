@@ -89,47 +89,89 @@ fn facts(saga: &SagaView) -> Vec<(String, String)> {
     facts
 }
 
-fn commands(saga: &SagaView) -> Vec<(String, String)> {
-    let command = |label: &str, verb: &str, rest: &str| {
-        (
-            format!("{label}:"),
-            format!("triumvir saga {verb} {}{rest}", quoted(&saga.name)),
-        )
-    };
-    match (sagas::state(saga), &saga.step) {
-        (state, Some(step)) if state == "stuck" || saga.unserved => {
-            let undo = if saga.undo { " --undo" } else { "" };
-            let visit = saga.visit.filter(|visit| *visit > 1);
-            let visit = visit
-                .map(|visit| format!(" --visit {visit}"))
-                .unwrap_or_default();
-            let skip = |end| format!(" --step {step}{visit}{undo} --as {end} --because 'TEXT'");
-            let mut all = match saga.unserved {
-                true => vec![command("to go on without it", "skip", &skip("done"))],
-                false => vec![
-                    command("to run it", "retry", ""),
-                    command("if it has happened", "skip", &skip("done")),
-                ],
+const IF_NO_EFFECT: &str = "if it has had no effect, to undo the saga";
+
+/// A label, and a command that runs as it stands.
+type Hint = (String, String);
+
+/// A command that could lose a compensation has its condition in its label.
+fn commands(saga: &SagaView) -> Vec<Hint> {
+    let cancel = |label| sagas::may_cancel(saga).then(|| command(saga, label, "cancel", ""));
+    let mut all = Vec::new();
+    match sagas::state(saga) {
+        "stuck" if saga.step.is_none() => all.push(command(saga, "to go on", "retry", "")),
+        "stuck" => {
+            all.push(command(saga, "to run it", "retry", ""));
+            all.extend(skips_as_done(saga, "if it has happened"));
+            all.extend(match sagas::may_refuse(saga) {
+                true => Some(skip(saga, IF_NO_EFFECT, "refused")),
+                false => cancel("to undo the saga"),
+            });
+        }
+        _ if saga.other_plan => {
+            all.push(command(saga, "to move it", "move", " --because 'TEXT'"));
+        }
+        _ if saga.unserved && saga.undo => {
+            all.push(skip(saga, "if you have undone it by hand", "done"));
+        }
+        "running" | "failing" if sagas::may_give_up(saga) => {
+            all.push(skip(saga, "to give the call up", "refused"));
+        }
+        _ if saga.unserved => {
+            all.extend(skips_as_done(saga, "to count it as done"));
+            all.extend(cancel("to undo the saga"));
+        }
+        "failing" if saga.cancel == Some("uncertain") && sagas::is_at_call(saga) => {
+            all.push(command(saga, "to run it now", "retry", ""));
+            all.push(skip(saga, IF_NO_EFFECT, "refused"));
+        }
+        "failing" if saga.due_millis.is_some() => {
+            all.push(command(saga, "to run it now", "retry", ""));
+        }
+        "waiting" => {
+            let send = |name| {
+                command(
+                    saga,
+                    "to send it",
+                    "signal",
+                    &format!(" {name} --value JSON"),
+                )
             };
-            if sagas::may_refuse(saga) {
-                all.push(command(
-                    "to undo the steps before it",
-                    "skip",
-                    &skip("refused"),
-                ));
-            } else if sagas::may_cancel(saga) {
-                all.push(command("to undo it with this step", "cancel", ""));
-            }
-            all
+            all.extend(sagas::signals(saga).iter().map(send));
         }
-        ("stuck", None) => vec![command("to go on", "retry", "")],
-        ("failing", _) if saga.due_millis.is_some() => vec![command("to run it now", "retry", "")],
-        ("waiting", _) => {
-            let send = |name| command("to send it", "signal", &format!(" {name} --value JSON"));
-            sagas::signals(saga).iter().map(send).collect()
-        }
-        _ => Vec::new(),
+        _ => {}
     }
+    all
+}
+
+/// Each says what follows. For a step that chooses, the operator must choose, too.
+fn skips_as_done(saga: &SagaView, lead: &str) -> Vec<Hint> {
+    let hint = |then: &str, end| skip(saga, &format!("{lead}{then}"), end);
+    match sagas::next_step(saga) {
+        _ if saga.undo => vec![hint("", "done")],
+        _ if saga.chooses => vec![
+            hint(", and STEP follows", "done --go-to STEP"),
+            hint(", and no step follows", "done --last"),
+        ],
+        Some(next) => vec![hint(&format!(", and {next} follows"), "done")],
+        None => vec![hint(", and no step follows", "done")],
+    }
+}
+
+fn skip(saga: &SagaView, label: &str, end: &str) -> Hint {
+    let step = saga.step.as_deref().unwrap_or_default();
+    let undo = if saga.undo { " --undo" } else { "" };
+    let visit = match saga.visit {
+        Some(visit @ 2..) => format!(" --visit {visit}"),
+        _ => String::new(),
+    };
+    let rest = format!(" --step {step}{visit}{undo} --as {end} --because 'TEXT'");
+    command(saga, label, "skip", &rest)
+}
+
+fn command(saga: &SagaView, label: &str, verb: &str, rest: &str) -> Hint {
+    let line = format!("triumvir saga {verb} {}{rest}", quoted(&saga.name));
+    (format!("{label}:"), line)
 }
 
 /// Each on a new line.
