@@ -3,6 +3,7 @@
 use triumvir_client::Part;
 
 use super::Terms;
+use crate::driver::Cause;
 
 pub(super) trait Dialect: Send + Sync {
     /// These fail with a wrong value for a setting if the connection leads to another database than the one checked.
@@ -16,10 +17,15 @@ pub(super) trait Dialect: Send + Sync {
 
     fn rollback(&self, terms: &Terms) -> String;
 
-    /// Statements, each with the SQLSTATE that it raises if the work has ended the transaction. After another error, the
+    /// Statements, each with the error that it raises if the work has ended the transaction. After another error, the
     /// next one is tried.
-    fn leak_checks(&self, _: &Terms) -> Vec<(String, &'static str)> {
+    fn leak_checks(&self, _: &Terms) -> Vec<(String, Cause)> {
         Vec::new()
+    }
+
+    /// The numbers of the errors with which the server itself rolls back, so that those checks prove nothing.
+    fn drops_guard(&self) -> &'static [u16] {
+        &[]
     }
 
     /// A query that names a mistake of the work, if there is one.

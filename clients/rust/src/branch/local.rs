@@ -1,12 +1,14 @@
 //! Branches that commit without the cluster. They have the same guards as all others.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::time::timeout;
 
 use super::dialect::Dialect;
+use super::galera::{Galera, NO_XA};
 use super::mysql::MySql;
+use super::nested::Outer;
 use super::postgres::Postgres;
 use super::semi_sync::{SemiSync, Status};
 use super::{Branch, LINGER, Terms};
@@ -33,6 +35,8 @@ pub(crate) struct LocalPool {
     classify: Classify,
     dialect: Mutex<Option<Arc<dyn Dialect>>>,
     semi_sync: SemiSync,
+    /// If this is set, all branches run inside it.
+    outer: OnceLock<Outer>,
 }
 
 impl LocalPool {
@@ -43,6 +47,7 @@ impl LocalPool {
             classify: D::cause,
             dialect: Mutex::default(),
             semi_sync: SemiSync::default(),
+            outer: OnceLock::new(),
         }
     }
 
@@ -58,7 +63,29 @@ impl LocalPool {
         self.pool.session("START TRANSACTION").await
     }
 
+    /// Begins the transaction of a test. It has the guards of a local step, and rolls back when it is dropped.
+    #[cfg(feature = "testing")]
+    pub(crate) async fn begin_outer(&self, name: &str) -> anyhow::Result<()> {
+        let terms = Terms {
+            name: name.into(),
+            txn: triumvir_client::draw_txn(),
+            isolation: None,
+            idle_max: None,
+        };
+        let mut branch = self.begin(terms).await?;
+        branch.execute(super::nested::MARK).await?;
+        self.outer.get_or_init(|| Outer::new(branch.into()));
+        Ok(())
+    }
+
+    pub(crate) fn has_outer(&self) -> bool {
+        self.outer.get().is_some()
+    }
+
     pub(crate) async fn begin(&self, terms: Terms) -> anyhow::Result<Branch> {
+        if let Some(outer) = self.outer.get() {
+            return Branch::inside(outer.clone(), terms).await;
+        }
         let known = lock(&self.dialect).clone();
         let mut dialect = match known {
             Some(dialect) => dialect,
@@ -70,6 +97,11 @@ impl LocalPool {
                 if Cause::of(&error, self.classify).is_some_and(|it| it.is_wrong_value()) =>
             {
                 dialect = self.ask_dialect().await?;
+                self.pool.session(&dialect.begin(&terms)).await?
+            }
+            Err(error) if Cause::of(&error, self.classify) == Some(NO_XA) => {
+                dialect = Arc::new(Galera);
+                *lock(&self.dialect) = Some(dialect.clone());
                 self.pool.session(&dialect.begin(&terms)).await?
             }
             session => session?,

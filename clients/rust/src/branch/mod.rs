@@ -1,8 +1,10 @@
 //! A transaction's work on one connection.
 
 mod dialect;
+mod galera;
 mod local;
 mod mysql;
+mod nested;
 mod once;
 mod open;
 mod postgres;
@@ -137,7 +139,7 @@ impl Branch {
 
     /// Ends the branch of work that has failed. Returns a truer error if that work has ended the transaction itself.
     pub(crate) async fn fail(mut self, cause: Option<&Cause>) -> Option<Error> {
-        let has_leaked = tokio::time::timeout(CHECK_MAX, self.has_leaked()).await;
+        let has_leaked = tokio::time::timeout(CHECK_MAX, self.has_leaked(cause)).await;
         let truer = (has_leaked == Ok(true)).then(|| Error::Leaked(self.terms.name.to_string()));
         match has_leaked.is_err() || cause.is_some_and(Cause::is_read_only) {
             // The server is busy or may be a former primary, so the pool must not get this connection back.
@@ -147,12 +149,25 @@ impl Branch {
         truer
     }
 
-    async fn has_leaked(&mut self) -> bool {
+    async fn has_leaked(&mut self, cause: Option<&Cause>) -> bool {
+        // If the work has replaced the error, only the driver's text still has its number.
+        let failure = self
+            .failure
+            .take()
+            .or_else(|| self.session().take_failure())
+            .unwrap_or_default();
+        let has_had = |number: &u16| {
+            cause == Some(&Cause::Number(*number)) || failure.contains(&format!(": {number} ("))
+        };
+        if self.dialect.drops_guard().iter().any(has_had) {
+            return false;
+        }
+
         for (check, sign) in self.dialect.leak_checks(&self.terms) {
             let Err(error) = self.session().execute(&check).await else {
                 return false;
             };
-            if Cause::of(&error, self.classify).is_some_and(|it| it.is(sign, &[])) {
+            if Cause::of(&error, self.classify) == Some(sign) {
                 return true;
             }
         }
@@ -176,8 +191,16 @@ impl Branch {
     /// Names the mistake that the error of one of our own statements stands for.
     fn explain(&self, error: anyhow::Error) -> Error {
         let name = &self.terms.name;
-        let Some(Cause::State(state)) = Cause::of(&error, self.classify) else {
-            return Error::Work(error);
+        let is_sign = |cause: &Cause| {
+            self.dialect
+                .leak_checks(&self.terms)
+                .iter()
+                .any(|(_, sign)| sign == cause)
+        };
+        let state = match Cause::of(&error, self.classify) {
+            Some(Cause::State(state)) => state,
+            Some(cause) if is_sign(&cause) => return Error::Leaked(name.to_string()),
+            _ => return Error::Work(error),
         };
         match &*state {
             "25P02" => Error::mistake(name, SWALLOWED),

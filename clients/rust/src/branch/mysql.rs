@@ -9,9 +9,10 @@ use crate::cluster::Identity;
 use crate::driver::Session;
 
 /// Five seconds replace the server's default, as in PostgreSQL.
-const LOCK_TIMEOUT: &str = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = \
+pub(super) const LOCK_TIMEOUT: &str = "SET @triumvir_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = \
     CAST(IF(@@innodb_lock_wait_timeout = 50, 5, @@innodb_lock_wait_timeout) AS UNSIGNED)";
-const RESTORE: &str = "SET innodb_lock_wait_timeout = CAST(@triumvir_timeout AS UNSIGNED)";
+pub(super) const RESTORE: &str =
+    "SET innodb_lock_wait_timeout = CAST(@triumvir_timeout AS UNSIGNED)";
 
 /// The default is for local steps, which neither prepare nor know an identity.
 #[derive(Default)]

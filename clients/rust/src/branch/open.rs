@@ -37,17 +37,21 @@ impl Branch {
         txn: TxnId,
     ) -> Result<Self, Error> {
         let name = &database.name;
-        let identity = cluster.identity(name).await?;
-        let known = lock(&database.checked).clone();
-        let checked = match known.filter(|known| known.identity == identity) {
-            Some(checked) => checked,
-            None => check(cluster, database).await?,
-        };
         let terms = Terms {
             name: name.clone(),
             txn,
             isolation: database.isolation,
             idle_max: None,
+        };
+        let local = &database.markers.pool;
+        if local.has_outer() {
+            return local.begin(terms).await.map_err(Error::Work);
+        }
+        let identity = cluster.identity(name).await?;
+        let known = lock(&database.checked).clone();
+        let checked = match known.filter(|known| known.identity == identity) {
+            Some(checked) => checked,
+            None => check(cluster, database).await?,
         };
         let session = database.pool.begin(&checked.dialect.begin(&terms)).await;
         let session = session.map_err(|error| match Cause::of(&error, D::cause) {

@@ -10,7 +10,7 @@ use triumvir_wire::document::prepared::COMMIT_FOLLOWS;
 use super::Terms;
 use super::dialect::Dialect;
 use crate::Isolation;
-use crate::driver::Session;
+use crate::driver::{Cause, Session};
 
 /// Tells one database in one run of a server from all others. It costs less than the identity, which reads a file.
 const PLACE: &str =
@@ -125,13 +125,16 @@ impl Dialect for Postgres {
         format!("ROLLBACK; BEGIN; {}; COMMIT", self.unfence())
     }
 
-    fn leak_checks(&self, terms: &Terms) -> Vec<(String, &'static str)> {
+    fn leak_checks(&self, terms: &Terms) -> Vec<(String, Cause)> {
         // A transaction that has failed refuses CLOSE, whether or not it is the branch.
         let compare = format!(
             "ROLLBACK AND CHAIN; SELECT 1 / (current_setting('{MARK}') <> '{}')::int",
             terms.txn
         );
-        vec![(close_guard(terms), "34000"), (compare, "22012")]
+        vec![
+            (close_guard(terms), Cause::State("34000".into())),
+            (compare, Cause::State("22012".into())),
+        ]
     }
 
     fn mistake_query(&self, terms: &Terms) -> Option<&'static str> {

@@ -20,7 +20,7 @@ use crate::lock;
 /// What the local steps in one database share.
 pub(crate) struct Markers {
     database: Arc<str>,
-    pool: Arc<LocalPool>,
+    pub(crate) pool: Arc<LocalPool>,
     /// The table's full name. It is looked up once, because a step may change the search path or the current database.
     table: Mutex<Option<Arc<str>>>,
     /// For each kind of saga, when a sweep has last begun a batch.
@@ -37,7 +37,10 @@ impl Markers {
         }
     }
 
-    fn statements(&self, all: &v1::MarkersResponse) -> anyhow::Result<v1::MarkerStatements> {
+    pub(crate) fn statements(
+        &self,
+        all: &v1::MarkersResponse,
+    ) -> anyhow::Result<v1::MarkerStatements> {
         let own = match self.pool.server {
             Server::Postgres => &all.postgres,
             Server::MySql => &all.mariadb,
@@ -47,7 +50,7 @@ impl Markers {
     }
 
     /// Returns the table's full name. It creates the table if that is missing.
-    async fn locate(&self, sql: &v1::MarkerStatements) -> anyhow::Result<Arc<str>> {
+    pub(crate) async fn locate(&self, sql: &v1::MarkerStatements) -> anyhow::Result<Arc<str>> {
         if let Some(known) = lock(&self.table).clone() {
             return Ok(known);
         }

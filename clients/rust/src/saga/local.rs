@@ -91,6 +91,10 @@ async fn marker_value(claimed: &StepAttempt, work: Running<'_>) -> anyhow::Resul
     let (result, then) = (result?.unwrap_or_default().to_string(), claimed.chosen()?);
     let checked = sagas::value("result", &result).and(sagas::then(then.as_ref()));
     checked.map_err(|failure| Stop::Fatal(failure.detail))?;
+    if !claimed.has_room_for(&result) {
+        let why = "the result is too large: a saga's input and results have 16 KiB together";
+        return Err(Stop::Fatal(why.to_owned()).into());
+    }
     Marker::encode(result, then)
 }
 

@@ -5,7 +5,7 @@ mod step;
 
 use std::collections::HashMap;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -17,6 +17,7 @@ use triumvir_client::{
 use self::local::Local;
 pub use self::step::Step;
 use self::step::Stop;
+use crate::branch::Branch;
 use crate::transaction::{Attempt, call_hooks};
 use crate::{Database, Error, Triumvir, Tx};
 
@@ -61,12 +62,27 @@ impl<I: Serialize> Saga<'_, I> {
     ///
     /// The cluster has refused or not answered. It is safe to repeat the call.
     pub async fn start(&self, key: &str, input: &I) -> Result<SagaDescription, ApiError> {
+        self.start_traced(key, input, "").await
+    }
+
+    /// Like [`Self::start`], with the W3C `traceparent` that its steps get as `step.trace_parent`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::start`].
+    pub async fn start_traced(
+        &self,
+        key: &str,
+        input: &I,
+        trace_parent: &str,
+    ) -> Result<SagaDescription, ApiError> {
         let input = serde_json::to_string(input)
             .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
         let name = format!("{}/{key}", self.kind);
         self.triumvir
             .client()
             .sagas()
+            .trace_parent(trace_parent)
             .start_with_reason(&name, input, None)
             .await
     }
@@ -284,13 +300,14 @@ impl<'a, I: DeserializeOwned + Send> Saga<'a, I> {
             claimed.at(&name, part);
         }
         ended?;
-        if !prepared.hooks.is_empty() {
-            // Hooks need the outcome. The worker sends the same request, and both get the same answer.
+        if !prepared.hooks.is_empty() || !prepared.nested.is_empty() {
+            // Hooks and a test's savepoints need the outcome. The worker sends the same request, and both get the same answer.
             let (claimed, result) = (claimed.clone(), result.clone());
             let running = cluster.step_hooks.subscribe();
             tokio::spawn(async move {
                 let _running = running;
-                if claimed.commit(result).await.is_ok() {
+                let kept = prepared.nested.into_iter().map(Branch::keep_nested);
+                if claimed.commit(result).await.is_ok() && try_join_all(kept).await.is_ok() {
                     call_hooks(prepared.hooks).await;
                 }
             });

@@ -11,6 +11,26 @@ use triumvir_client::Failure;
 
 pub use self::cluster::LocalCluster;
 pub use self::server::{Advance, TestServer};
+use crate::Database;
+use crate::branch::Message;
+use crate::driver::Driver;
+
+/// Like [`Database::new`], but all work runs in savepoints of one transaction, which rolls back when the last clone is dropped.
+/// Only [`Tx::at`](crate::Tx::at) sees that work. The cluster need not know the database.
+///
+/// # Errors
+///
+/// The pool gives no connection.
+pub async fn rolled_back<D: Driver>(name: &str, pool: D) -> anyhow::Result<Database<D>> {
+    let database = Database::new(name, pool);
+    let markers = &database.markers;
+    // MariaDB and MySQL cannot create tables inside the transaction. A failure matters only to work that needs them, which tries again.
+    let sql = markers.statements(&triumvir_wire::sagas::markers())?;
+    let _ = markers.locate(&sql).await;
+    let _ = Message::create_table(&*database.pool).await;
+    markers.pool.begin_outer(name).await?;
+    Ok(database)
+}
 
 /// Runs `workers`, such as `[saga.work()]`, until `test` has ended.
 ///

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
@@ -25,6 +25,8 @@ pub(crate) struct Done {
 pub(crate) struct Prepared {
     pub(crate) parts: Vec<(String, Part)>,
     pub(crate) hooks: Vec<BoxFuture<'static, ()>>,
+    /// The branches inside a test's transaction, which no adapter commits.
+    pub(crate) nested: Vec<Branch>,
     trace_parent: String,
     /// Whether a saga may wait for the outcome.
     is_bound: bool,
@@ -78,17 +80,40 @@ impl Done {
             return Err(error);
         }
         let hooks = std::mem::take(&mut prepared.hooks);
+        let nested = std::mem::take(&mut prepared.nested);
         let results = match prepared.parts.is_empty() && !prepared.is_bound {
             true => Results::default(),
+            false if prepared.parts.is_empty() && !nested.is_empty() => {
+                let committed = attempt
+                    .cluster
+                    .client
+                    .sagas()
+                    .commit_without_parts(attempt.id);
+                committed.await.map_err(Error::of_commit)?.results
+            }
             false => prepared.commit(&attempt).await?,
         };
+        try_join_all(nested.into_iter().map(Branch::keep_nested)).await?;
         call_hooks(hooks).await;
         Ok(results)
     }
 
     /// After an error, too, the parts name each database that may have prepared work.
-    pub(crate) async fn prepare(self) -> (Prepared, Result<(), Error>) {
+    pub(crate) async fn prepare(mut self) -> (Prepared, Result<(), Error>) {
         let (attempt, mut prepared) = (&self.attempt, Prepared::default());
+        let nested: Vec<_> = self
+            .branches
+            .extract_if(.., |branch| branch.is_nested())
+            .collect();
+        for mut branch in nested {
+            if let Err(error) = branch.check_nested().await {
+                return (prepared, Err(error));
+            }
+            prepared.nested.push(branch);
+        }
+        // The trace context also counts for the sagas that the work has started before it.
+        self.effects
+            .sort_by_key(|effect| !matches!(effect, Effect::TraceParent(_)));
         for effect in self.effects {
             if let Err(failure) = prepared.add(attempt, effect).await {
                 return (prepared, Err(Error::of_call(failure)));
@@ -120,7 +145,11 @@ impl Done {
 
 impl Prepared {
     async fn add(&mut self, attempt: &Attempt, effect: Effect) -> Result<(), ApiError> {
-        let sagas = attempt.cluster.client.sagas();
+        let sagas = attempt
+            .cluster
+            .client
+            .sagas()
+            .trace_parent(&self.trace_parent);
         self.is_bound |= matches!(effect, Effect::Start { .. } | Effect::Signal(_));
         match effect {
             Effect::Part(name, part) => self.parts.push((name, part)),

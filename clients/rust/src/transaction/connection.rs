@@ -1,6 +1,5 @@
 //! The work's access to a branch.
 
-use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
@@ -28,13 +27,11 @@ impl<D: Driver> Connection<'_, D> {
     }
 
     fn session(&self) -> Option<&D::Session> {
-        let session: &dyn Any = self.slot.as_ref()?.session.as_deref()?;
-        session.downcast_ref()
+        self.slot.as_ref()?.driver_session()?.downcast_ref()
     }
 
     fn session_mut(&mut self) -> Option<&mut D::Session> {
-        let session: &mut dyn Any = self.slot.as_mut()?.session.as_deref_mut()?;
-        session.downcast_mut()
+        self.slot.as_mut()?.driver_session_mut()?.downcast_mut()
     }
 }
 

@@ -120,6 +120,7 @@ impl Tx<'_> {
     }
 
     /// Names your span, as a W3C `traceparent`. The spans of the cluster and the calls of services come below it.
+    /// The sagas that the transaction starts hand it to their steps.
     ///
     /// # Errors
     ///

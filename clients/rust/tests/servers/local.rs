@@ -15,7 +15,11 @@ use crate::shop::Shop;
 const ODD: &str = "it's \\ {id} 🦀";
 
 /// Starts a saga for each input, with its position as the key, and gives them an hour.
-async fn run(server: &TestServer, saga: &Saga<'_, String>, inputs: &[&str]) -> Result<()> {
+pub(crate) async fn run(
+    server: &TestServer,
+    saga: &Saga<'_, String>,
+    inputs: &[&str],
+) -> Result<()> {
     for (key, input) in inputs.iter().enumerate() {
         saga.start(&key.to_string(), &input.to_string()).await?;
     }
@@ -26,7 +30,7 @@ async fn run(server: &TestServer, saga: &Saga<'_, String>, inputs: &[&str]) -> R
     Ok(())
 }
 
-async fn count_markers<L: Library>(shop: &Shop<L>, condition: &str) -> Result<usize> {
+pub(crate) async fn count_markers<L: Library>(shop: &Shop<L>, condition: &str) -> Result<usize> {
     let (kind, mut session) = (
         &shop.table,
         Box::new(shop.auditors[1].begin("BEGIN").await?),
@@ -181,6 +185,30 @@ pub(crate) async fn a_local_step_with_too_large_a_result_has_no_effect<L: Librar
         "{saga:?}"
     );
     assert_eq!(shop.counters().await?, [0, 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_input_takes_the_room_of_a_result_and_a_signal_does_not() -> Result<()> {
+    let (server, shop) = Shop::<PgPool>::for_local_steps().await?;
+    let large = "x".repeat(9_000);
+    let saga = shop
+        .triumvir
+        .saga(&shop.table)
+        .then(triumvir::SagaStep::wait("go"))
+        .local("add", &shop.stock, async |tx, _| {
+            PgPool::send(&tx, &shop.stock, &shop.addition(1)).await?;
+            Ok(large.clone())
+        });
+    for (key, input, signal) in [("input", &*large, ""), ("signal", "", &*large)] {
+        let name = saga.start(key, &input.to_owned()).await?.name;
+        let sagas = shop.triumvir.client().sagas();
+        sagas.signal(&name, "go", serde_json::json!(signal)).await?;
+    }
+    run(&server, &saga, &[]).await?;
+    assert_eq!(shop.saga("input").await?.state(), SagaState::Stuck);
+    assert_eq!(shop.saga("signal").await?.state(), SagaState::Done);
+    assert_eq!(shop.counters().await?, [0, 1]);
     Ok(())
 }
 

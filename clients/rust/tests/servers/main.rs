@@ -6,6 +6,7 @@ mod local;
 mod mysql;
 mod pooler;
 mod postgres;
+mod rolled_back;
 mod shop;
 mod standby;
 mod test_server;
@@ -34,6 +35,8 @@ macro_rules! contract {
             local_work_cannot_commit_without_its_marker
             a_local_step_with_too_large_a_result_has_no_effect
             expired_markers_are_deleted
+        ], rolled_back: [
+            a_test_sees_its_commits_and_leaves_nothing
         ]);
     };
     ($module:ident, $library:ty, $($file:ident: [$($test:ident)*]),*) => {

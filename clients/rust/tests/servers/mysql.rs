@@ -1,8 +1,11 @@
-//! What only MariaDB and MySQL have.
+//! What only MariaDB and MySQL have. The tests of local steps also run on Galera.
 
 use anyhow::Result;
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool};
+use triumvir::SagaState;
 
+use crate::libraries::Library as _;
+use crate::local::{count_markers, run};
 use crate::shop::{Shop, assert_mistake};
 
 #[tokio::test]
@@ -20,5 +23,73 @@ async fn a_savepoint_does_not_absorb_the_unread_error_of_an_earlier_statement() 
     });
     assert_mistake(ended.await, "a statement has failed");
     assert_eq!(shop.counters().await?, [0, 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_local_step_that_ends_its_transaction_gets_no_marker() -> Result<()> {
+    let (server, shop) = Shop::<MySqlPool>::for_local_steps().await?;
+    let galera = "show variables where variable_name = 'wsrep_on' and value = 'ON'";
+    let is_galera = shop.auditors[1].fetch_optional(galera).await?.is_some();
+    let saga = shop
+        .triumvir
+        .saga::<String>(&shop.table)
+        .local("add", &shop.stock, async |tx, step| {
+            for sql in [&shop.addition(1), &step.input, &shop.addition(10)] {
+                MySqlPool::send(&tx, &shop.stock, sql).await?;
+            }
+            Ok(())
+        })
+        .with(|step| step.attempts(1));
+    run(
+        &server,
+        &saga,
+        &["ROLLBACK", "COMMIT", "BEGIN", "COMMIT; select nothing"],
+    )
+    .await?;
+    for key in ["0", "1", "2", "3"] {
+        let saga = shop.saga(key).await?;
+        assert_eq!(
+            saga.stuck.contains("has sent COMMIT"),
+            is_galera,
+            "{saga:?}"
+        );
+    }
+    assert_eq!(shop.counters().await?, [0, if is_galera { 3 } else { 0 }]);
+    assert_eq!(count_markers(&shop, "not refused").await?, 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_local_step_is_retried_after_a_deadlock() -> Result<()> {
+    let (server, shop) = Shop::<MySqlPool>::for_local_steps().await?;
+    let other = format!("{}_other", shop.table);
+    let create = format!("create table {other} (id int primary key)");
+    shop.auditors[1].send_alone(&create).await?;
+    let rows = Vec::from_iter((0..50).map(|id| format!("({id})")));
+    let insert = format!("insert into {other} values {}", rows.join(", "));
+    let saga =
+        shop.triumvir
+            .saga::<String>(&shop.table)
+            .local("add", &shop.stock, async |tx, step| {
+                MySqlPool::send(&tx, &shop.stock, &shop.addition(1)).await?;
+                if tx.attempt() > 1 {
+                    return Ok(());
+                }
+                // The rival has written more, so the step is the victim.
+                let mut rival = shop.auditors[1].begin().await?;
+                rival.execute(AssertSqlSafe(&*insert)).await?;
+                let wait = rival.execute(AssertSqlSafe(shop.addition(100)));
+                let (own, _) = tokio::join!(MySqlPool::send(&tx, &shop.stock, &insert), wait);
+                rival.rollback().await?;
+                match &*step.input {
+                    "returns" => own,
+                    _ => MySqlPool::send(&tx, &shop.stock, &shop.addition(10)).await,
+                }
+            });
+    run(&server, &saga, &["returns", "goes on"]).await?;
+    assert!(shop.saga("0").await?.failed[0].error.contains("Deadlock"));
+    assert_eq!(shop.saga("1").await?.state(), SagaState::Done);
+    assert_eq!(shop.counters().await?, [0, 2]);
     Ok(())
 }

@@ -52,7 +52,7 @@ impl<L: Library> Shop<L> {
         Ok((server, shop))
     }
 
-    async fn with_client(triumvir: Triumvir, size: u32) -> Result<Self> {
+    pub(crate) async fn with_client(triumvir: Triumvir, size: u32) -> Result<Self> {
         let (table, mut pools, mut auditors) = (
             format!("t{}", rand::random::<u32>()),
             Vec::new(),

@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use tokio::sync::Barrier;
 use tonic::client::GrpcService as _;
 use triumvir::testing::{TestServer, with_workers};
-use triumvir::{Database, Reason, SagaState, SagaStep};
+use triumvir::{Database, Reason, SagaSignal, SagaState, SagaStep};
 
 use crate::libraries::{Library as _, url};
 use crate::shop::Shop;
@@ -126,12 +126,19 @@ async fn a_call_whose_result_is_no_json_has_taken_effect() -> Result<()> {
     Ok(())
 }
 
-/// Starts a proxy that meets the test twice before it passes the first heartbeat on. Returns its address.
-async fn delay_first_heartbeat(server: &TestServer, meeting: Arc<Barrier>) -> Result<String> {
+/// Starts a proxy that meets the test twice at the first call of `method`. It does so before it passes the call on, or with
+/// `drops_answer` afterwards. Returns its address.
+async fn intercept(
+    server: &TestServer,
+    method: &'static str,
+    drops_answer: bool,
+    meeting: Arc<Barrier>,
+) -> Result<String> {
     let replica = tonic::transport::Endpoint::new(format!("http://{}", server.grpc()))?;
-    let (mut replica, heartbeats) = (replica.connect().await?, Arc::new(AtomicU32::new(0)));
+    let (mut replica, calls) = (replica.connect().await?, Arc::new(AtomicU32::new(0)));
     let pass_on = move |request: axum::extract::Request| async move {
-        if request.uri().path().ends_with("/Heartbeat") && heartbeats.fetch_add(1, Relaxed) == 0 {
+        let is_first = request.uri().path().ends_with(method) && calls.fetch_add(1, Relaxed) == 0;
+        if is_first && !drops_answer {
             meeting.wait().await;
             meeting.wait().await;
         }
@@ -142,6 +149,11 @@ async fn delay_first_heartbeat(server: &TestServer, meeting: Arc<Barrier>) -> Re
             .call(request.map(tonic::body::Body::new))
             .await
             .unwrap();
+        if is_first && drops_answer {
+            meeting.wait().await;
+            meeting.wait().await;
+            return tonic::Status::unavailable("the answer is lost").into_http();
+        }
         answer
             .headers_mut()
             .remove(triumvir_wire::status::LEADER_METADATA);
@@ -156,7 +168,7 @@ async fn delay_first_heartbeat(server: &TestServer, meeting: Arc<Barrier>) -> Re
 #[tokio::test]
 async fn a_delayed_heartbeat_does_not_bring_its_progress_back() -> Result<()> {
     let (server, meeting) = (TestServer::start(&[]).await?, Arc::new(Barrier::new(2)));
-    let proxy = delay_first_heartbeat(&server, meeting.clone()).await?;
+    let proxy = intercept(&server, "/Heartbeat", false, meeting.clone()).await?;
     let triumvir = server.builder().replicas([proxy]).build()?;
     let (sagas, minute) = (triumvir.client().sagas(), Duration::from_secs(60));
     let plan = triumvir::SagaPlan::new("video", [SagaStep::call("encode").timeout(minute)]);
@@ -172,5 +184,66 @@ async fn a_delayed_heartbeat_does_not_bring_its_progress_back() -> Result<()> {
     };
     tokio::try_join!(step.heartbeat(Some(10.into())), overtake).unwrap();
     assert_eq!(sagas.describe("video/1").await?.progress(), "20");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_retry_of_a_cancel_or_a_termination_spares_the_successor() -> Result<()> {
+    for method in ["/Cancel", "/Terminate"] {
+        let (server, meeting) = (TestServer::start(&[]).await?, Arc::new(Barrier::new(2)));
+        let proxy = intercept(&server, method, true, meeting.clone()).await?;
+        let triumvir = server.builder().replicas([proxy]).build()?;
+        let sagas = triumvir.client().sagas();
+        let plan = triumvir::SagaPlan::new(
+            "cart",
+            [
+                SagaStep::wait("item").signals(["add"]),
+                SagaStep::wait("paid"),
+            ],
+        );
+        let add = || sagas.send(SagaSignal::new("cart/1", "add", 1).or_start(0));
+        add().await?;
+        while sagas.describe("cart/1").await?.state() != SagaState::Waiting {
+            sagas.claim(&plan, Duration::from_millis(100)).await?;
+        }
+        let end = async {
+            match method {
+                "/Cancel" => sagas.cancel("cart/1").await,
+                _ => sagas.terminate("cart/1", "asked").await,
+            }
+        };
+        let succeed = async {
+            meeting.wait().await;
+            let successor = add().await;
+            meeting.wait().await;
+            successor
+        };
+        tokio::try_join!(end, succeed)?;
+        let saga = sagas.describe("cart/1").await?;
+        assert_eq!(saga.ended_millis, 0, "{saga:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn steps_get_the_trace_context_of_their_start() -> Result<()> {
+    let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let server = TestServer::start(&[("keys", "kv")]).await?;
+    let triumvir = server.builder().build()?;
+    let saga = triumvir
+        .saga("order")
+        .call("pay", async |step| Ok(step.trace_parent.clone()));
+    saga.start_traced("1", &(), parent).await?;
+    let start = triumvir.transact(async |tx| {
+        tx.add("keys", triumvir::client::add("n", 1))?;
+        tx.start("order/2", &())?;
+        Ok(tx.trace_parent(parent)?)
+    });
+    start.await?;
+    with_workers([saga.work()], async { Ok(server.advance(DAY).await?) }).await?;
+    for name in ["order/1", "order/2"] {
+        let saga = triumvir.client().sagas().describe(name).await?;
+        assert!(saga.results[0].value.contains(parent), "{saga:?}");
+    }
     Ok(())
 }
