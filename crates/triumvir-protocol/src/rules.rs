@@ -359,6 +359,8 @@ rules! {
     any_release_serves,
     /// S36: a saga takes another plan although its path so far is none of that plan.
     move_any_past,
+    /// S36: a saga that has jumped takes the plan of a release whose step is not known to choose.
+    move_any_jump,
     /// S36: a saga keeps its list beside another release, without evidence that its step does not choose.
     keep_unproven,
     /// S36: a saga keeps its list after a worker of another release has chosen.

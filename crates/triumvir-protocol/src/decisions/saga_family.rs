@@ -1,11 +1,11 @@
 //! Changes one saga, and lets its children, its parent and its history know.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Decisions;
 use super::sagas::Applied;
 use crate::TxnId;
-use crate::sagas::{Family, Refusal, Saga, SagaName, Then, released};
+use crate::sagas::{Family, Refusal, Saga, SagaName, Then, quoted, released};
 
 impl Decisions {
     /// Children hear of the change in the same record. Their own children hear at the next Tick, so that a large family
@@ -99,8 +99,16 @@ impl Decisions {
         if !self.sagas.knows(&name) {
             return Err(Refusal::Unknown);
         }
+        // A saga does not know the children that it has dropped after a pivot, nor the histories of its predecessors.
+        let mut ended = BTreeMap::<_, Vec<_>>::new();
+        for one in self.sagas.ended() {
+            if let Some(source) = self.sagas.get(one).and_then(Saga::source) {
+                ended.entry(source).or_default().push(one.clone());
+            }
+        }
         let (mut next, mut found) = (vec![name], BTreeSet::new());
         while let Some(name) = next.pop() {
+            next.extend(ended.remove(&quoted(&name)).unwrap_or_default());
             let Some(saga) = self
                 .sagas
                 .find(&name)

@@ -1,40 +1,16 @@
-//! Which workers may run a saga's step, so that its path is one that a single release of the code has. This is rule S36.
-//!
-//! A step that chooses nothing means the next step of its worker's list, and that need not be the next of the saga's.
+//! What happens to a saga when a worker of another release runs its step. `place.rs` says when one may.
 
 use std::sync::Arc;
 
+use super::place::are_named_alike;
 use super::{
-    Attempt, Claimant, Declared, Goto, Plan, Refusal, Saga, Step, StepKind, Then, Trails, list_of,
+    Attempt, Claimant, Declared, Fit, Goto, Plan, Refusal, Saga, Step, StepKind, Then, Trails,
+    list_of,
 };
 use crate::Rules;
 
 /// The feature level since which the rules from S36 on apply.
 pub const DEPLOY_LEVEL: u32 = 12;
-
-/// All that decides which workers may run a saga's current step.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Place {
-    at: usize,
-    /// The highest position at which the saga has been.
-    reach: usize,
-    /// An earlier attempt may have left a marker, which says nothing if the next step of the list follows.
-    may_be_marked: bool,
-    /// The saga got its plan below [`DEPLOY_LEVEL`], and has followed its list so far.
-    is_unpinned: bool,
-    plan: Arc<Plan>,
-}
-
-/// How a worker can serve a saga.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fit {
-    /// It is of the saga's release.
-    Same,
-    /// It is of another one, and the saga keeps its list.
-    Keeps,
-    /// The saga takes the worker's plan.
-    Moves,
-}
 
 /// The plan of the worker that claims a step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -43,71 +19,6 @@ pub enum Deployed {
     Same(u64),
     /// It has another one. In an attempt, this is the plan that the saga takes if the step chooses.
     Other(Arc<Plan>),
-}
-
-fn are_named_alike<'a>(
-    one: impl IntoIterator<Item = &'a Step>,
-    other: impl IntoIterator<Item = &'a Step>,
-) -> bool {
-    let name = |step: &'a Step| &step.name;
-    one.into_iter().map(name).eq(other.into_iter().map(name))
-}
-
-impl Place {
-    /// How a worker with the plan `worker` can serve the saga, if it has the code of the step.
-    pub fn fit(
-        &self,
-        rules: Rules,
-        (declared, trails): (&Declared, &Trails),
-        worker: &Plan,
-    ) -> Option<Fit> {
-        let (own, theirs) = (&self.plan.steps, || declared.listed(rules, worker));
-        if are_named_alike(own, theirs()) {
-            // Each service has versions of its own.
-            let is_same = worker.version == self.plan.version || worker.is_shared();
-            return Some(if is_same { Fit::Same } else { Fit::Keeps });
-        }
-        let name = &own.get(self.at)?.name;
-        let here = theirs().position(|step| step.name == *name);
-        let Some(here) = here.filter(|_| !rules.any_release_serves()) else {
-            // A retired step is there only for the lists of earlier releases.
-            return Some(Fit::Keeps);
-        };
-        let ahead = || {
-            let steps = own.iter().enumerate().skip(self.at);
-            steps.filter(|(_, step)| !declared.is_beyond(worker, &step.name))
-        };
-        let (trail, their_trail) = (trails.of(list_of(own)), trails.of(list_of(theirs())));
-        let is_straight = |at| trail.is_straight(at) || rules.keep_unproven();
-        let is_linear = trail.chosen | their_trail.chosen == 0
-            && ahead().all(|(at, step)| {
-                step.kind == StepKind::Wait || is_straight(at) && worker.step(&step.name).is_some()
-            });
-        if is_linear || are_named_alike(ahead().map(|(_, step)| step), theirs().skip(here)) {
-            return Some(Fit::Keeps);
-        }
-        let is_marker_clear = !self.may_be_marked
-            || are_named_alike(own.get(self.at + 1), theirs().nth(here + 1))
-            || rules.move_beside_marker();
-        if is_marker_clear && self.may_move(rules, declared, worker) {
-            return Some(Fit::Moves);
-        }
-        let is_proven = is_straight(self.at) && !their_trail.has_chosen(here);
-        (is_proven || self.is_unpinned && !trails.have_choices()).then_some(Fit::Keeps)
-    }
-
-    /// Whether the path so far is also one of `worker`, and that plan lacks no step of another service.
-    fn may_move(&self, rules: Rules, declared: &Declared, worker: &Plan) -> bool {
-        let (own, theirs) = (self.plan.steps.iter(), declared.listed(rules, worker));
-        let is_alike = are_named_alike(
-            own.clone().take(self.reach + 1),
-            theirs.take(self.reach + 1),
-        );
-        (is_alike || rules.move_any_past())
-            && own
-                .into_iter()
-                .all(|step| !declared.is_beyond(worker, &step.name))
-    }
 }
 
 impl Attempt {
@@ -121,24 +32,6 @@ impl Attempt {
 }
 
 impl Saga {
-    /// `None` if any worker with the code will do, because no step follows.
-    pub(super) fn place(&self) -> Option<Place> {
-        let turns = self.path.back || self.is_closing() && !self.current()?.pivot;
-        let at = self.path.position().filter(|_| !turns)?;
-        Some(Place {
-            at,
-            reach: self
-                .path
-                .moves
-                .iter()
-                .map(|one| one.step)
-                .fold(at, usize::max),
-            may_be_marked: self.is_at(StepKind::Local) && self.step.called.is_some(),
-            is_unpinned: !self.pinned && self.path.next.is_none(),
-            plan: self.plan.clone()?,
-        })
-    }
-
     /// Returns whether `by` may have the current step, and takes its plan if that is needed.
     pub(super) fn admit(
         &mut self,
@@ -160,8 +53,8 @@ impl Saga {
         by.deployed = match place.fit(rules, (declared, trails), &worker) {
             None => return false,
             Some(Fit::Keeps) => {
-                let may_move =
-                    place.may_move(rules, declared, &worker) && !rules.choice_keeps_plan();
+                let may_move = place.may_move(rules, (declared, trails), &worker)
+                    && !rules.choice_keeps_plan();
                 may_move.then_some(Deployed::Other(theirs))
             }
             Some(fit) => {

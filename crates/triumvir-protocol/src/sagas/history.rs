@@ -48,6 +48,16 @@ impl Saga {
         Some((SagaName(name.into()), input.into()))
     }
 
+    /// The [`quoted`] name of the saga from which it has its input, as a child or as a history.
+    pub(crate) fn source(&self) -> Option<String> {
+        let named = self
+            .input
+            .strip_prefix(r#"{"name":"#)
+            .filter(|_| self.is_history);
+        let own = named.and_then(|rest| Some(rest.split_once(r#","state":"#)?.0.to_owned()));
+        own.or_else(|| Some(quoted(&self.family.parent.as_ref()?.name)))
+    }
+
     fn event(&self, one: &Move) -> Option<String> {
         let (step, visit) = (
             &self.steps().get(one.step)?.name,
@@ -64,6 +74,11 @@ impl Saga {
             one.at
         ))
     }
+}
+
+/// A name as the input of a history has it.
+pub(crate) fn quoted(name: &SagaName) -> String {
+    json(Some(&name.0))
 }
 
 /// All replicas must write the same bytes in every version, so no library does this.

@@ -17,6 +17,7 @@ mod history;
 mod keys;
 mod long;
 mod path;
+mod place;
 mod plan;
 mod record;
 #[doc(hidden)]
@@ -30,6 +31,7 @@ mod trails;
 
 pub use declared::Declared;
 pub use failure::{FailedAttempt, Policy};
+pub(crate) use history::quoted;
 pub use keys::hash;
 pub use plan::{Plan, Step, StepKind, Task};
 pub use record::{Claimant, Offer, Refusal, Release, SagaRecord, Skip};
@@ -39,10 +41,11 @@ pub use table::{Counts, Kind, Sagas, Tombstone};
 pub use {
     cancel::Cancel,
     current::CurrentStep,
-    deploys::{DEPLOY_LEVEL, Deployed, Fit, Place},
+    deploys::{DEPLOY_LEVEL, Deployed},
     family::{CHILDREN_MAX, Child, ChildState, Family, Parent, Wish},
     keys::Heard,
     path::{Goto, PATH_MAX, Path, RUN_MAX, Then, Wake},
+    place::{Fit, Place},
     record::{Progress, Tags},
     saga::Need,
     schedule::{Overlap, SCHEDULES_MAX, Schedule},

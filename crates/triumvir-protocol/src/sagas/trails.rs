@@ -30,7 +30,7 @@ pub fn list_of<'a>(steps: impl IntoIterator<Item = &'a Step>) -> u64 {
     })
 }
 
-fn bit(at: usize) -> u32 {
+pub(super) fn bit(at: usize) -> u32 {
     1_u32.checked_shl(at as u32).unwrap_or_default()
 }
 

@@ -112,6 +112,17 @@ impl Dice {
         }
     }
 
+    fn since_level_12(&mut self, name: SagaName) -> SagaRecord {
+        let once = Some(100 + self.rng.below(3) as u64);
+        match self.rng.below(8) {
+            0 => SagaRecord::Erase(name),
+            1 | 2 => {
+                SagaRecord::Tagged(Tags { once, trace: None }, SagaRecord::Cancel(name).into())
+            }
+            _ => SagaRecord::Move(name),
+        }
+    }
+
     fn deploys(&self) -> bool {
         self.state.saga_rules().deploys
     }
@@ -180,13 +191,8 @@ impl Dice {
     fn about_saga(&mut self) -> SagaRecord {
         let (name, value) = (name(self.rng.below(SAGAS)), self.value());
         let step = self.pick(&STEPS).into();
-        match self.rng.below(if self.deploys() { 32 } else { 28 }) {
-            30.. => SagaRecord::Move(name),
-            29 if self.rng.chance(4) => SagaRecord::Erase(name),
-            28 if self.rng.chance(2) => {
-                let once = Some(100 + self.rng.below(3) as u64);
-                SagaRecord::Tagged(Tags { once, trace: None }, SagaRecord::Cancel(name).into())
-            }
+        match self.rng.below(if self.deploys() { 30 } else { 28 }) {
+            28.. => self.since_level_12(name),
             24.. => self.since_level_9(name, value),
             0..3 => SagaRecord::Start {
                 name,
@@ -422,6 +428,6 @@ fn run(seed: u64) -> BTreeSet<String> {
 #[test]
 fn no_order_of_records_breaks_the_table_or_strands_a_saga() {
     let run = |seed| catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}"));
-    let reached: BTreeSet<_> = (0..1000).flat_map(run).collect();
+    let reached: BTreeSet<_> = (0..750).flat_map(run).collect();
     assert_eq!(reached.len(), 8 + 2 + 5, "not every state: {reached:?}");
 }

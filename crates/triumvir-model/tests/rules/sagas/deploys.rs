@@ -289,6 +289,7 @@ fn with_two_releases() {
 mutants! {
     s36_any_release_serves: any_release_serves, Run::default(), PATH;
     s36_move_any_past: move_any_past, Run::default(), PATH;
+    s36_move_any_jump: move_any_jump, Run::default(), PATH;
     s36_keep_unproven: keep_unproven, Run::default(), PATH;
     s36_choice_keeps_plan: choice_keeps_plan, Run::default(), PATH;
     s36_move_beside_marker: move_beside_marker, Run::default(), PATH;

@@ -9,7 +9,7 @@ use triumvir_protocol::{
     Decision, Decisions, Digest, Effect, Horizon, Mode, ParticipantId, Record, Rules, Terms, TxnId,
 };
 
-use self::Event::*;
+use self::Event::{Cancel, *};
 use super::judge::{self, Life};
 
 /// The first is the root. Each has a kind of its own.
@@ -400,9 +400,7 @@ impl Model for Run {
             is_excused: false,
             disturbances: 0,
         };
-        state
-            .log
-            .apply(1, Record::FeatureLevel(released::FIELDS_LEVEL));
+        state.log.apply(1, Record::FeatureLevel(DEPLOY_LEVEL));
         for kind in [name(0).kind(), ARCHIVE] {
             let (kind, plan, keep) = (
                 kind.into(),

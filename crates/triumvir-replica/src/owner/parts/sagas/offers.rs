@@ -111,10 +111,12 @@ fn has_better(
         true => declared.is_outdated(plan),
         false => declared.objection(cx.rules, plan).is_some(),
     };
-    let mut others = declared.0.keys().filter(|other| *other != plan);
+    let mut others = declared
+        .0
+        .keys()
+        .filter(|other| *other != plan && plans.may_run(kind, other));
     others.any(|other| {
-        fit(cx, kind, other, need).is_some_and(|fit| {
-            fit == Fit::Same && plans.may_run(kind, other) || has_lost(plan) && !has_lost(other)
-        })
+        fit(cx, kind, other, need)
+            .is_some_and(|fit| fit == Fit::Same || has_lost(plan) && !has_lost(other))
     })
 }

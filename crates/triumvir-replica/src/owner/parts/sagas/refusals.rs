@@ -96,7 +96,7 @@ pub(super) fn check_kinds(
 /// The error for a record about `what` that was refused.
 pub(super) fn failure(what: &dyn Display, refusal: Refusal) -> ApiError {
     let code = match refusal {
-        Refusal::Unknown | Refusal::UnknownSchedule => Code::UnknownSaga,
+        Refusal::Unknown => Code::UnknownSaga,
         // The service retries the call.
         Refusal::Undecided => Code::SagaUnanswered,
         Refusal::TooLarge => Code::RequestTooLarge,
