@@ -54,7 +54,7 @@ def test_a_cancel_undoes_the_last_call_or_is_too_late(triumvir_server):
             return error.reason_code
 
     order = Triumvir().saga("final")
-    order.call(cancel, timeout=LONG)
+    order.call(cancel, pivot=True, timeout=LONG)
     saga, seen = order.start(1), []
     triumvir_server.advance(0, order, timeout=LONG)
     assert (saga.wait(0), saga.describe().results) == ("done", {"cancel": "cancel-too-late"})

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
+from typing import NewType
 
 import pydantic
 from sagas import LONG, fail, nest, written_locally
@@ -115,3 +116,13 @@ async def test_a_signal_takes_no_room_from_a_local_step(flow):
     async with flow.working():
         await flow.reaches(saga, "done")
     assert written_locally(saga) == ["a"]
+
+
+def test_a_field_with_an_alias_for_one_direction_comes_back(triumvir_server):
+    class Discount(pydantic.BaseModel):
+        cents: int = pydantic.Field(0, serialization_alias="amountCents")
+        code: str = pydantic.Field("", validation_alias="voucherCode")
+
+    discount = Discount(cents=700, voucherCode="spring")
+    stored = Triumvir().saga("aliases").start(1, discount).describe().input
+    assert from_json(NewType("Granted", Discount), stored) == discount

@@ -6,9 +6,11 @@ import dataclasses
 import json
 import types
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
+from inspect import signature
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints, overload
 from uuid import UUID
 
@@ -69,12 +71,29 @@ def simpler(value: Any) -> object:
     if isinstance(value, (date, time)):
         return value.isoformat()
     if hasattr(type(value), "model_dump"):
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+        return fields_of(value)
     if dataclasses.is_dataclass(type(value)):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     raise TypeError(
         f"convert the {type(value).__name__} to text, a number, a list or a dictionary, or use `register_json`"
     )
+
+
+def fields_of(model: Any) -> object:
+    """A model of pydantic gets its aliases, unless it would not find its fields under them again."""
+    named, aliased = (model.model_dump(mode="json", by_alias=one, round_trip=True) for one in (False, True))
+    if aliased != named:
+        with suppress(ValueError):
+            if model_of(type(model), aliased).model_dump(mode="json", by_alias=False, round_trip=True) == named:
+                return aliased
+    return named
+
+
+def model_of(kind: Any, value: object) -> Any:
+    # Before 2.11, pydantic reads a field with an alias only under that.
+    options = {"by_name": True} if "by_name" in signature(kind.model_validate_json).parameters else {}
+    # A strict model accepts a date as text only from JSON.
+    return kind.model_validate_json(json.dumps(value), **options)
 
 
 @overload
@@ -90,6 +109,8 @@ def from_json(kind: Any, value: Any) -> Any:
     origin, arguments = get_origin(kind) or kind, get_args(kind)
     if origin in decoders:
         return decoders[origin](value)
+    if hasattr(kind, "__supertype__"):
+        return from_json(kind.__supertype__, value)
     if origin in (Any, object, Literal, *SCALARS):
         return value
     if origin in UNIONS:
@@ -118,8 +139,7 @@ def key_of(kind: Any, key: str) -> object:
 
 def instance_of(kind: Any, value: Any) -> object:
     if hasattr(kind, "model_validate_json"):
-        # A strict model accepts a date as text only from JSON.
-        return kind.model_validate_json(json.dumps(value))
+        return model_of(kind, value)
     if issubclass(kind, Enum):
         return kind(next((member for member in kind if plain(member) == value), value))
     if issubclass(kind, (Decimal, UUID)):
