@@ -361,11 +361,13 @@ rules! {
     move_any_past,
     /// S36: a saga that has jumped takes the plan of a release whose step is not known to choose.
     move_any_jump,
-    /// S36: a saga keeps its list beside another release, without evidence that its step does not choose.
-    keep_unproven,
-    /// S36: a saga keeps its list after a worker of another release has chosen.
-    choice_keeps_plan,
-    /// S36: a saga takes a plan in which the marker of its local step means another next step.
+    /// S36: a worker of another release runs a step after which its own list has another one.
+    other_next_ignored,
+    /// S36: such a worker runs a step of a saga whose earlier steps it does not know.
+    unknown_past_ignored,
+    /// S36: a saga that keeps its list follows the choice of such a worker.
+    foreign_choice_followed,
+    /// S36: a saga takes another plan although its local step may have left a marker.
     move_beside_marker,
     /// S37: a cancel is lost if the last step succeeds, although that has a compensation.
     last_step_beats_cancel,

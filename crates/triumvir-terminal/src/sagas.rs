@@ -85,13 +85,13 @@ pub fn reasons(saga: &SagaView) -> impl Iterator<Item = (&'static str, &str)> {
         .map(|wait| ("unheard signal", Some(wait)));
     let texts = all.into_iter().chain(unheard);
     let held = match (saga.other_plan, saga.unserved, saga.throttled) {
-        (true, ..) => Some(("unserved", "the running workers have another plan")),
+        (true, true, _) => Some(("unserved", "the running workers have another plan")),
         (_, true, _) => Some(("unserved", "no running worker has this step")),
         (.., true) => Some(("throttled", "at_once or per_second holds the step back")),
         _ => None,
     };
     let cancel = saga.cancel.map(|word| match word {
-        "uncertain" => "uncertain: a step has begun that cannot be compensated",
+        "uncertain" => "uncertain: a step or a child has begun that may be past undoing",
         "too-late" => "too late: the cancel has had no effect",
         word => word,
     });
@@ -132,7 +132,13 @@ pub fn advice(saga: &SagaView) -> &'static str {
         _ if saga.throttled => {
             "It waits for its turn under the limit `at_once` or `per_second`. More workers do not help: raise the limit in their code."
         }
-        _ if saga.cancel == Some("uncertain") => {
+        _ if saga.cancel == Some("uncertain") && !saga.undo && may_be_pivot(saga) => {
+            "It is undone only if this call is refused, or chooses another step. If the call ends the saga, the cancel is too late."
+        }
+        _ if saga.cancel == Some("uncertain")
+            && !saga.undo
+            && current(saga).is_some_and(|step| step.pivot || !step.undo) =>
+        {
             "A step has begun that cannot be compensated. If it succeeds, and is the pivot or the last step, the cancel is too late. Otherwise the saga is undone."
         }
         _ if may_give_up(saga) => {
@@ -170,6 +176,9 @@ fn advice_if_stuck(saga: &SagaView) -> &'static str {
         }
         _ if is_at_join(saga) => {
             "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
+        }
+        _ if saga.took_effect && saga.other_plan => {
+            "Its work is there, but nothing that it has chosen has happened. If it may go on as the running release would, move it, and then retry it. Otherwise skip it as done, and name the step that follows."
         }
         _ if saga.took_effect && !may_cancel(saga) => {
             "Its work is there, but the cluster has not taken its result. Skip it as done, with a result that fits."
@@ -282,7 +291,7 @@ pub fn next_step(saga: &SagaView) -> Option<&str> {
 
 /// What an erasure does not reach.
 #[doc(hidden)]
-pub const NOT_ERASED: &str = "Its name and its outcome stay. Backups keep its data, and the rows of `triumvir_step` in your databases keep the \
+pub const NOT_ERASED: &str = "Its outcome stays. Backups keep its data, and the rows of `triumvir_step` in your databases keep the \
     results of local steps. docs/run/sagas.md#erase-a-saga says what to do about them, and when the data has left the replicas' files.";
 
 /// `attempt 2 at undo charge, by shop-7`.

@@ -80,7 +80,6 @@ impl Decisions {
         let mut saga = self.sagas.get(name)?.clone();
         let attempt = saga.attempt.take()?;
         let end = (NO_VALUE.into(), then.unwrap_or(&attempt.then));
-        saga.follow(&attempt, end.1);
         saga.finish(self.saga_rules(), Some(txn), end, now);
         saga.settle(self.saga_rules(), self.sagas.declared_for(name.kind()), now);
         Some((name.clone(), saga.whole_need()?))
@@ -116,6 +115,7 @@ impl Decisions {
                 Refusal::TooLarge
             }
             None if saga.substitute(then).is_some() => return Ok(()),
+            None if saga.is_foreign(self.rules, then) => Refusal::OtherRelease,
             None => {
                 saga.check_goto(self.saga_rules(), then.goto.as_ref())?;
                 return self.check_children((name, saga), then);
@@ -127,6 +127,15 @@ impl Decisions {
     /// Whether `txn` has committed without parts.
     pub fn is_committed_without_parts(&self, txn: TxnId) -> bool {
         self.record_state(txn) == RecordState::Ended(&Ended::committed(NO_PARTS))
+    }
+
+    fn note_trail(&mut self, txn: TxnId, then: &Then) -> Option<()> {
+        let name = self.sagas.attempts().get(&txn)?.clone();
+        let step = self.sagas.get(&name)?.witnessed()?;
+        self.sagas
+            .trails_mut(name.kind())?
+            .note(step, *then != Then::default());
+        Some(())
     }
 
     pub(super) fn apply_result(
@@ -146,6 +155,7 @@ impl Decisions {
         {
             return aborted;
         }
+        self.note_trail(txn, &then);
         let checked = self.check_result(txn, digest.is_some(), (&value, &then));
         let saga = self.sagas.attempted(txn);
         let attempt = saga.and_then(|saga| saga.attempt.as_ref());
@@ -171,14 +181,10 @@ impl Decisions {
             return self.apply_release(txn, &how(Record::cut(&why).into()), None);
         }
         let is_first = attempt.is_some_and(|attempt| attempt.result.is_none());
-        let (witnessed, has_chosen) = (saga.and_then(Saga::witnessed), then.goto.is_some());
         let mut then = saga.and_then(|saga| saga.substitute(&then)).unwrap_or(then);
         if let Some(name) = self.sagas.attempts().get(&txn).cloned() {
             if is_first {
                 self.start_children(&name, txn, &mut then);
-            }
-            if let Some((step, trails)) = witnessed.zip(self.sagas.trails_mut(name.kind())) {
-                trails.note(step, has_chosen);
             }
             self.change_saga(&name, |saga| {
                 let value = if saga.path.back {
@@ -339,11 +345,7 @@ impl Decisions {
             }
             self.change_saga(&name, |saga| {
                 let worker = saga.worker().cloned();
-                let attempt = saga
-                    .attempt
-                    .take()
-                    .inspect(|one| saga.follow(one, &one.then));
-                match attempt.map(|one| (one.result, one.then)) {
+                match saga.attempt.take().map(|one| (one.result, one.then)) {
                     None => (saga.starting, saga.replaces, saga.step.due) = (None, None, now),
                     Some((Some((_, value)), then)) => {
                         saga.finish(rules, Some(txn), (value, &then), now)

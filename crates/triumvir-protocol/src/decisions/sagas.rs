@@ -94,10 +94,7 @@ impl Decisions {
                 saga,
                 next,
             } => self.apply_fire(name, &seen, saga, next),
-            SagaRecord::Cancel(name) => {
-                let declared = self.declared_of(&name);
-                self.apply_to(&name, |saga| saga.cancel(rules, &declared))
-            }
+            SagaRecord::Cancel(name) => self.apply_to(&name, |saga| saga.cancel(rules)),
             SagaRecord::Move(name) => {
                 let declared = self.declared_of(&name);
                 self.apply_to(&name, |saga| saga.move_on(rules, &declared))

@@ -1,6 +1,6 @@
 //! A cancel undoes its saga, or is known to have come too late. This is rule S37.
 
-use super::{Declared, Move, Refusal, Saga, StepKind};
+use super::{ChildState, Declared, Move, Refusal, Saga, StepKind};
 use crate::Rules;
 
 /// What has become of the last cancel.
@@ -13,12 +13,12 @@ pub enum Cancel {
 }
 
 impl Saga {
-    pub(crate) fn cancel(&mut self, rules: Rules, declared: &Declared) -> Result<(), Refusal> {
+    pub(crate) fn cancel(&mut self, rules: Rules) -> Result<(), Refusal> {
         let answer = if self.ended.is_some() && !self.path.back {
             Err(Refusal::Ended)
         } else if self.is_past_pivot() && !rules.undo_after_pivot() {
             Err(Refusal::NoWayBack)
-        } else if rules.deploys && self.cause.is_none() && self.is_in_final_call(rules, declared) {
+        } else if rules.deploys && self.cause.is_none() && self.is_in_pivot_call() {
             Err(Refusal::CancelTooLate)
         } else {
             self.cause.get_or_insert_with(|| "cancelled".into());
@@ -30,22 +30,22 @@ impl Saga {
         answer
     }
 
-    /// Whether the answer of a call decides alone how it ends. A last call that has chosen before may well do so again.
-    fn is_in_final_call(&self, rules: Rules, declared: &Declared) -> bool {
-        self.step.called.is_some()
-            && !self.restored
-            && !self.may_give_up(rules, declared)
-            && self
-                .current()
-                .is_some_and(|step| step.pivot || self.path.repeats == 0)
+    /// Whether the answer of a call decides alone how it ends. That is not known of a last call, which may choose another step.
+    fn is_in_pivot_call(&self) -> bool {
+        let is_it = self
+            .current()
+            .is_some_and(|step| step.kind == StepKind::Call && step.pivot);
+        is_it && self.step.called.is_some() && !self.restored
     }
 
-    /// Whether a step has begun that can still make an accepted cancel too late.
+    /// Whether an accepted cancel can still fail: for a step that has begun, or for a child that may have passed its pivot.
     #[doc(hidden)]
     pub fn is_cancel_uncertain(&self) -> bool {
-        let is_open =
-            self.cancel == Some(Cancel::Accepted) && !self.path.back && self.ended.is_none();
-        is_open && self.current().is_some_and(|step| step.pivot || !step.undo)
+        let mut children = self.family.children.iter().map(|child| child.state);
+        let is_in_doubt = !self.path.back
+            && self.current().is_some_and(|step| step.pivot || !step.undo)
+            || children.any(|state| !matches!(state, ChildState::Finished | ChildState::Undone));
+        self.cancel == Some(Cancel::Accepted) && self.ended.is_none() && is_in_doubt
     }
 
     /// Whether its next attempt only finds out if a local step must be compensated.

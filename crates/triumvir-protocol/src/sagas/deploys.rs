@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use super::place::are_named_alike;
 use super::{
-    Attempt, Claimant, Declared, Fit, Goto, Plan, Refusal, Saga, Step, StepKind, Then, Trails,
-    list_of,
+    Claimant, Declared, Fit, Goto, Plan, Refusal, Saga, Step, StepKind, Then, Trails, list_of,
 };
 use crate::Rules;
 
@@ -17,18 +16,8 @@ pub const DEPLOY_LEVEL: u32 = 12;
 pub enum Deployed {
     /// It has this [list](list_of), which the leader expects the saga to have.
     Same(u64),
-    /// It has another one. In an attempt, this is the plan that the saga takes if the step chooses.
+    /// It has another one. An attempt keeps it only if its fit is [`Fit::Plain`].
     Other(Arc<Plan>),
-}
-
-impl Attempt {
-    /// The plan that its saga takes if it chooses this step.
-    pub(super) fn plan_with(&self, name: &str) -> Option<&Plan> {
-        match self.by.as_ref()?.deployed.as_ref()? {
-            Deployed::Other(plan) => plan.step(name).map(|_| &**plan),
-            Deployed::Same(_) => None,
-        }
-    }
 }
 
 impl Saga {
@@ -39,7 +28,11 @@ impl Saga {
         (declared, trails): (&Declared, &Trails),
         by: &mut Claimant,
     ) -> bool {
-        let Some((deployed, place)) = by.deployed.take().zip(self.place()) else {
+        let Some((deployed, place)) = by
+            .deployed
+            .take()
+            .zip(self.place().filter(|place| !place.turns))
+        else {
             return true;
         };
         let worker = match deployed {
@@ -52,11 +45,8 @@ impl Saga {
         let theirs = declared.complete(rules, &worker);
         by.deployed = match place.fit(rules, (declared, trails), &worker) {
             None => return false,
-            Some(Fit::Keeps) => {
-                let may_move = place.may_move(rules, (declared, trails), &worker)
-                    && !rules.choice_keeps_plan();
-                may_move.then_some(Deployed::Other(theirs))
-            }
+            Some(Fit::Keeps) => None,
+            Some(Fit::Plain) => Some(Deployed::Other(theirs)),
             Some(fit) => {
                 if fit == Fit::Moves {
                     self.take_plan(&theirs);
@@ -67,21 +57,44 @@ impl Saga {
         true
     }
 
-    /// The list and the position about which the result of the attempt that is out is evidence.
+    fn deployed(&self) -> Option<&Deployed> {
+        self.attempt.as_ref()?.by.as_ref()?.deployed.as_ref()
+    }
+
+    /// The list and the position about which the result of the attempt that is out is evidence. After a failure, a local step
+    /// may only report the marker of another release.
     pub(crate) fn witnessed(&self) -> Option<(u64, usize)> {
-        match self.attempt.as_ref()?.by.as_ref()?.deployed {
-            Some(Deployed::Same(list)) => Some((list, self.path.position()?)),
-            _ => None,
+        let name = &self.current()?.name;
+        match self
+            .deployed()
+            .filter(|_| self.step.failures == 0 || !self.is_at(StepKind::Local))?
+        {
+            Deployed::Same(list) => Some((*list, self.path.position()?)),
+            Deployed::Other(plan) => Some((
+                list_of(&plan.steps),
+                plan.steps.iter().position(|step| step.name == *name)?,
+            )),
         }
     }
 
-    /// `attempt` has committed. A step that it has chosen is meant in the plan of its worker.
-    pub(crate) fn follow(&mut self, attempt: &Attempt, then: &Then) {
-        if let Some(Goto::Step(name)) = &then.goto
-            && let Some(plan) = attempt.plan_with(name)
-        {
-            self.take_plan(plan);
-        }
+    /// Whether `then` is meant for the sagas of another release.
+    pub(crate) fn is_foreign(&self, rules: Rules, then: &Then) -> bool {
+        let is_last = self
+            .path
+            .position()
+            .is_some_and(|at| at + 1 == self.steps().len());
+        let goto = then
+            .goto
+            .clone()
+            .filter(|goto| is_last && *goto == Goto::End);
+        let is_plain = *then
+            == Then {
+                goto,
+                ..Then::default()
+            };
+        matches!(self.deployed(), Some(Deployed::Other(_)))
+            && !is_plain
+            && !rules.foreign_choice_followed()
     }
 
     /// An operator lets it go on in the plan that new sagas get, whatever steps that has before the current one.
@@ -91,7 +104,7 @@ impl Saga {
         }
         let (new, place) = declared
             .winner(rules)
-            .zip(self.place())
+            .zip(self.place().filter(|place| !place.turns))
             .ok_or(Refusal::NoPlace)?;
         let current = self.current().ok_or(Refusal::NoPlace)?;
         let position = |step: &Step| new.steps.iter().position(|one| one.name == step.name);
@@ -105,7 +118,8 @@ impl Saga {
         {
             return Err(Refusal::NoPlace);
         }
-        if are_named_alike(&self.steps()[place.at..], &new.steps[here..]) && self.stuck.is_none() {
+        let front = self.steps().len().saturating_sub(new.steps.len());
+        if (front == 0 || !self.pinned) && are_named_alike(&self.steps()[front..], &new.steps) {
             return Ok(());
         }
         if self.attempt.is_some() {
@@ -139,6 +153,7 @@ impl Saga {
             .iter()
             .filter(|own| is_past(own) && new.step(&own.name).is_none());
         let steps: Vec<_> = lost.chain(merged).cloned().collect();
+        self.pinned = steps.len() == new.steps.len();
         let moved = |at: usize| {
             let found = steps
                 .iter()

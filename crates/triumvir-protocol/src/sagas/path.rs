@@ -186,14 +186,7 @@ impl Saga {
         goto: Option<&'a Goto>,
     ) -> Result<(), (Refusal, &'a str)> {
         match goto.filter(|goto| self.target(goto).is_none() && !rules.unknown_step_ignored()) {
-            Some(Goto::Step(name))
-                if self
-                    .attempt
-                    .as_ref()
-                    .is_none_or(|one| one.plan_with(name).is_none()) =>
-            {
-                Err((Refusal::NoSuchStep, name))
-            }
+            Some(Goto::Step(name)) => Err((Refusal::NoSuchStep, name)),
             _ => Ok(()),
         }
     }

@@ -1,6 +1,7 @@
 //! Which workers may run a saga's step, so that its path is one that a single release of the code has. This is rule S36.
 //!
-//! A step that chooses nothing means the next step of its worker's list, and that need not be the next of the saga's.
+//! A step that chooses nothing means the next step of its worker's list, and that need not be the next of the saga's. And a
+//! step that chooses counts on the steps that its own release has before it.
 
 use std::sync::Arc;
 
@@ -16,10 +17,14 @@ pub struct Place {
     reach: usize,
     /// The steps after which it has not come to the next of its list, each as the bit of its position.
     jumps: u32,
-    /// An earlier attempt may have left a marker, which says nothing if the next step of the list follows.
+    /// No step follows, because the saga is being undone.
+    pub(super) turns: bool,
+    /// An earlier attempt may have left a marker, whose choice is meant in the saga's present plan.
     pub(super) may_be_marked: bool,
-    /// The saga got its plan below feature level 12, and has followed its list so far.
-    is_unpinned: bool,
+    pinned: bool,
+    has_missed_signal: bool,
+    /// The wait that has just ended, and the queued signal that it has taken.
+    signal: Option<(Arc<str>, Arc<str>)>,
     plan: Arc<Plan>,
 }
 
@@ -28,8 +33,10 @@ pub struct Place {
 pub enum Fit {
     /// It is of the saga's release.
     Same,
-    /// It is of another one, and the saga keeps its list.
+    /// It is of another one, whose code means the same for this saga.
     Keeps,
+    /// The saga keeps its list, and is stuck if the step chooses, sets a timer or starts children.
+    Plain,
     /// The saga takes the worker's plan.
     Moves,
 }
@@ -42,15 +49,17 @@ pub(super) fn are_named_alike<'a>(
     one.into_iter().map(name).eq(other.into_iter().map(name))
 }
 
+/// The first step after the current one that can choose.
+fn next_code<'a>(rest: impl IntoIterator<Item = &'a Step>) -> Option<&'a Step> {
+    rest.into_iter()
+        .skip(1)
+        .find(|step| step.kind != StepKind::Wait)
+}
+
 impl Saga {
-    /// `None` if any worker with the code will do, because no step follows.
     pub(super) fn place(&self) -> Option<Place> {
-        let turns = self.path.back || self.is_closing() && !self.current()?.pivot;
-        let at = self
-            .path
-            .position()
-            .filter(|at| !turns && *at < self.steps().len())?;
-        let path = || self.path.moves.iter().map(|one| one.step).chain([at]);
+        let (at, current) = self.path.position().zip(self.current())?;
+        let path = || self.path.visits().map(|one| one.step).chain([at]);
         let jumps = path()
             .zip(path().skip(1))
             .filter(|(from, to)| from + 1 != *to);
@@ -58,8 +67,11 @@ impl Saga {
             at,
             reach: path().fold(at, usize::max),
             jumps: jumps.fold(0, |all, (from, _)| all | bit(from)),
-            may_be_marked: self.is_at(StepKind::Local) && self.step.called.is_some(),
-            is_unpinned: !self.pinned && self.path.next.is_none(),
+            turns: self.path.back || self.is_closing() && !current.pivot,
+            may_be_marked: current.kind == StepKind::Local && self.step.called.is_some(),
+            pinned: self.pinned,
+            has_missed_signal: self.mailbox.has_missed,
+            signal: self.last_taken(),
             plan: self.plan.clone()?,
         })
     }
@@ -74,6 +86,13 @@ impl Place {
         worker: &Plan,
     ) -> Option<Fit> {
         let own = &self.plan.steps;
+        if let Some((wait, signal)) = self.signal.as_ref().filter(|_| !self.turns)
+            && worker
+                .step(wait)
+                .is_some_and(|wait| wait.kind == StepKind::Wait && !wait.signals.contains(signal))
+        {
+            return None;
+        }
         if are_named_alike(own, declared.listed(rules, worker)) {
             // Each service has versions of its own.
             let is_same = worker.version == self.plan.version || worker.is_shared();
@@ -83,7 +102,7 @@ impl Place {
         let here = theirs
             .iter()
             .position(|step| step.name == own[self.at].name);
-        let Some(here) = here.filter(|_| !rules.any_release_serves()) else {
+        let Some(here) = here.filter(|_| !self.turns && !rules.any_release_serves()) else {
             // A retired step is there only for the lists of earlier releases.
             return Some(Fit::Keeps);
         };
@@ -92,46 +111,40 @@ impl Place {
             trails.of(list_of(theirs.iter().copied())),
         );
         let (rest, their_rest) = (&own[self.at..], || theirs[here..].iter().copied());
-        if are_named_alike(rest, their_rest())
-            || !trail.has_chosen(self.at) && self.differs_elsewhere(declared, worker, their_rest())
+        if !trail.has_chosen(self.at) && self.differs_elsewhere(declared, worker, &theirs) {
+            return Some(Fit::Keeps);
+        }
+        let is_plain = !trail.has_chosen(self.at) && !their_trail.has_chosen(here);
+        let is_proven = is_plain && trail.is_straight(self.at);
+        let is_current = |step: &&Step| worker.retired.iter().all(|one| one.name != step.name);
+        if is_proven && are_named_alike(own.iter().filter(is_current), theirs.iter().copied()) {
+            return Some(Fit::Plain);
+        }
+        let has_jumps = self.jumps & !their_trail.chosen == 0 || rules.move_any_jump();
+        if has_jumps && self.may_move(rules, declared, worker, &theirs) {
+            return Some(Fit::Moves);
+        }
+        if !self.pinned
+            && (are_named_alike(rest, their_rest()) || self.jumps == 0 && !trails.have_choices())
         {
             return Some(Fit::Keeps);
         }
-        let is_straight = |at| trail.is_straight(at) || rules.keep_unproven();
-        let is_new = |step: &&Step| self.plan.step(&step.name).is_none();
-        // To fall through to a new step may be how the new code takes a branch.
-        let is_plain =
-            their_rest().nth(1).filter(is_new).is_none() || their_trail.is_straight(here);
-        let is_linear = trail.chosen | their_trail.chosen == 0
-            && is_plain
-            && (self.at..).zip(rest).all(|(at, step)| {
-                step.kind == StepKind::Wait || is_straight(at) && worker.step(&step.name).is_some()
-            });
-        let may_keep = is_straight(self.at) && !their_trail.has_chosen(here)
-            || self.is_unpinned && !trails.have_choices();
-        // The signal for a new wait may have been refused already.
-        let adds_wait = their_rest()
-            .filter(is_new)
-            .any(|step| step.kind == StepKind::Wait);
-        if is_linear || may_keep && adds_wait {
-            return Some(Fit::Keeps);
-        }
-        let is_marker_clear = !self.may_be_marked
-            || are_named_alike(rest.get(1), their_rest().nth(1))
-            || rules.move_beside_marker();
-        if is_marker_clear && self.may_move(rules, (declared, trails), worker) {
-            return Some(Fit::Moves);
-        }
-        may_keep.then_some(Fit::Keeps)
+        // Code that does not know an earlier step may do that step's work again, where the saga's release would jump.
+        let is_known = |step: &Step| {
+            step.kind == StepKind::Wait
+                || worker.step(&step.name).is_some()
+                || declared.is_beyond(worker, &step.name)
+        };
+        let knows_past = own[..self.reach].iter().all(is_known)
+            || rest.len() == 1
+            || rules.unknown_past_ignored();
+        let has_same_next =
+            are_named_alike(next_code(rest), next_code(their_rest())) || rules.other_next_ignored();
+        (is_plain && knows_past && has_same_next).then_some(Fit::Plain)
     }
 
-    /// Whether the rest of the two lists differs only in what other services have changed, and `worker` has not learnt yet.
-    fn differs_elsewhere<'a>(
-        &'a self,
-        declared: &Declared,
-        worker: &Plan,
-        their_rest: impl Iterator<Item = &'a Step>,
-    ) -> bool {
+    /// Whether the two lists differ only in what other services have changed.
+    fn differs_elsewhere(&self, declared: &Declared, worker: &Plan, theirs: &[&Step]) -> bool {
         let is_behind = worker.version < self.plan.version;
         let counts = |step: &&Step| {
             let is_elsewhere = worker
@@ -140,25 +153,26 @@ impl Place {
             !(is_behind && is_elsewhere || declared.is_beyond(worker, &step.name))
         };
         are_named_alike(
-            self.plan.steps[self.at..].iter().filter(counts),
-            their_rest.filter(counts),
+            self.plan.steps.iter().filter(counts),
+            theirs.iter().copied().filter(counts),
         )
     }
 
-    /// Whether the path so far is also one of `worker`, and that plan knows the present steps of all other services.
-    pub(super) fn may_move(
-        &self,
-        rules: Rules,
-        (declared, trails): (&Declared, &Trails),
-        worker: &Plan,
-    ) -> bool {
-        let (own, theirs) = (|| self.plan.steps.iter(), || declared.listed(rules, worker));
-        let is_alike = are_named_alike(own().take(self.reach + 1), theirs().take(self.reach + 1));
-        let has_jumps =
-            self.jumps & !trails.of(list_of(theirs())).chosen == 0 || rules.move_any_jump();
+    /// Whether the saga's past would have been the same with `worker`, whose plan knows the present steps of all services.
+    fn may_move(&self, rules: Rules, declared: &Declared, worker: &Plan, theirs: &[&Step]) -> bool {
+        let own = &self.plan.steps;
+        let is_alike = are_named_alike(
+            &own[..=self.reach],
+            theirs.iter().copied().take(self.reach + 1),
+        );
+        let is_new_wait =
+            |step: &&Step| step.kind == StepKind::Wait && self.plan.step(&step.name).is_none();
         (is_alike || rules.move_any_past())
-            && has_jumps
-            && own().all(|step| !declared.is_beyond(worker, &step.name))
+            && (!self.may_be_marked || rules.move_beside_marker())
+            && !(self.has_missed_signal && theirs.iter().any(is_new_wait))
+            && own
+                .iter()
+                .all(|step| !declared.is_beyond(worker, &step.name))
             && (!worker.is_shared() || declared.objection(rules, worker).is_none())
     }
 }

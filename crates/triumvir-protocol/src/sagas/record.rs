@@ -306,9 +306,15 @@ pub enum Refusal {
     /// The answer of a call decides how the saga ends.
     #[doc(hidden)]
     #[error(
-        "the cancel comes too late: a call has begun that is the pivot, or is the last and has no compensation. If it keeps failing, an operator can skip it, or terminate the saga"
+        "the cancel comes too late: a call has begun that is the pivot. If it keeps failing, an operator can skip it, or terminate the saga"
     )]
     CancelTooLate,
+    /// What a step has chosen may be wrong for this saga.
+    #[doc(hidden)]
+    #[error(
+        "a worker of another release has chosen what follows, and that may count on steps which this saga has not run"
+    )]
+    OtherRelease,
     /// The saga cannot be moved.
     #[doc(hidden)]
     #[error(

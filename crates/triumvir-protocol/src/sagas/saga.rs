@@ -69,7 +69,7 @@ pub struct Saga {
     pub replaces: Option<Tombstone>,
     /// If another saga has started it: what stands for `started` in its idempotency keys.
     pub seed: Option<u64>,
-    /// It has got its plan under rule S36.
+    /// False if it got its plan below feature level 12, or if an operator has given it a list that no release has.
     #[doc(hidden)]
     pub pinned: bool,
     /// What has become of its last cancel.

@@ -39,6 +39,8 @@ pub struct Mailbox {
     pub inbox: Vec<Signal>,
     /// The ids of the last signals, oldest first.
     pub seen: Vec<u64>,
+    /// It has refused a signal for which its plan has no wait. Since feature level 12.
+    pub has_missed: bool,
 }
 
 impl Mailbox {
@@ -210,7 +212,9 @@ impl Saga {
         if is_repeat && !self.mailbox.seen.contains(&signal.id) {
             self.mailbox.remember_signal(signal.id);
         }
-        self.receive(rules, signal)
+        let received = self.receive(rules, signal);
+        self.mailbox.has_missed |= rules.deploys && received == Err(Refusal::NoSuchWait);
+        received
     }
 
     /// The transaction of some signals has ended. One that no wait can take any more stays in sight.
@@ -282,6 +286,21 @@ impl Saga {
         Some((
             format!(r#"{{"signal":"{name}","value":{value}}}"#).into(),
             Some(id),
+        ))
+    }
+
+    /// The names of the wait and of the signal, if its last visit has taken one from the queue.
+    pub(super) fn last_taken(&self) -> Option<(Arc<str>, Arc<str>)> {
+        let last = self.path.moves.last()?;
+        let (name, _) = last
+            .result
+            .as_ref()?
+            .strip_prefix(r#"{"signal":""#)?
+            .split_once('"')?;
+        let wait = self.steps().get(last.step)?;
+        Some((
+            wait.name.clone(),
+            wait.signals.iter().find(|one| ***one == *name)?.clone(),
         ))
     }
 

@@ -12,7 +12,7 @@ pub struct Trail {
     pub list: u64,
     /// Those that have let the next step of the list follow.
     pub followed: u32,
-    /// Those that have chosen.
+    /// Those that have chosen, set a timer or started children.
     pub chosen: u32,
 }
 

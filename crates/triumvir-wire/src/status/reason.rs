@@ -83,6 +83,7 @@ impl From<Refusal> for Reason {
             Refusal::ChildExists => Self::of("child-exists"),
             Refusal::TooManyChildren => Self::of("too-many-children"),
             Refusal::CancelTooLate => Self::of("cancel-too-late"),
+            Refusal::OtherRelease => Self::of("other-release"),
             Refusal::NoPlace => Self::of("no-place"),
             Refusal::StillOpen => Self::of("saga-open"),
             Refusal::UnknownSchedule => Self::of("unknown-schedule"),

@@ -16,11 +16,8 @@ use crate::{WireError, ids, v1};
 pub(super) const TOMBSTONE_BYTES: usize = 17;
 
 pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::StoredSaga {
-    let error = saga
-        .step
-        .error
-        .as_ref()
-        .map(|(txn, error)| (ids::txn_bytes(*txn), error.to_string()));
+    let error = saga.step.error.as_ref();
+    let error = error.map(|(txn, error)| (ids::txn_bytes(*txn), error.to_string()));
     let (failed, error) = error.unwrap_or_default();
     let why = saga.stuck.as_ref().map(|stuck| &**stuck.why());
     let says_took_effect = why.is_some_and(released::says_took_effect);
@@ -70,6 +67,7 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         children: saga.family.children.iter().map(child_wire).collect(),
         is_history: saga.is_history,
         seed: saga.seed,
+        has_missed: saga.mailbox.has_missed,
         pinned: saga.pinned,
         cancel: i32::from(match saga.cancel {
             None => v1::SagaCancel::Unspecified,
@@ -251,6 +249,7 @@ pub(super) fn saga(
                 .collect(),
             inbox: inbox.map(signal).collect::<Result<_, _>>()?,
             seen: stored.seen,
+            has_missed: stored.has_missed,
         },
         family: Family {
             parent: stored.parent.map(parent),

@@ -342,6 +342,8 @@ pub(crate) fn level_12() -> (Vec<Record>, Decisions) {
             ..Plan::default()
         })
     };
+    let mut longer = Plan::clone(&plan(2));
+    longer.steps.insert(0, Step::new("log", StepKind::Call));
     let claim = |key, deployed| SagaRecord::Claim {
         name: name(key),
         txn: TxnId::at_millis(key),
@@ -380,7 +382,7 @@ pub(crate) fn level_12() -> (Vec<Record>, Decisions) {
         SagaRecord::Cancel(name(2)),
         SagaRecord::Erase(name(2)),
         start(3, "3", None),
-        claim(3, Deployed::Other(plan(2))),
+        claim(3, Deployed::Other(longer.into())),
         tagged(Some(7), None, SagaRecord::Cancel(name(3))),
         SagaRecord::Declare {
             kind: "order".into(),

@@ -101,7 +101,16 @@ fn commands(saga: &SagaView) -> Vec<Hint> {
     match sagas::state(saga) {
         "stuck" if saga.step.is_none() => all.push(command(saga, "to go on", "retry", "")),
         "stuck" => {
-            all.push(command(saga, "to run it", "retry", ""));
+            all.extend(
+                saga.other_plan
+                    .then(|| command(saga, "to move it", "move", " --because 'TEXT'")),
+            );
+            let label = if saga.other_plan && saga.took_effect {
+                "after the move"
+            } else {
+                "to run it"
+            };
+            all.push(command(saga, label, "retry", ""));
             all.extend(skips_as_done(saga, "if it has happened"));
             all.extend(match sagas::may_refuse(saga) {
                 true => Some(skip(saga, IF_NO_EFFECT, "refused")),
@@ -149,7 +158,7 @@ fn skips_as_done(saga: &SagaView, lead: &str) -> Vec<Hint> {
     let hint = |then: &str, end| skip(saga, &format!("{lead}{then}"), end);
     match sagas::next_step(saga) {
         _ if saga.undo => vec![hint("", "done")],
-        _ if saga.chooses => vec![
+        _ if saga.chooses || saga.other_plan => vec![
             hint(", and STEP follows", "done --go-to STEP"),
             hint(", and no step follows", "done --last"),
         ],

@@ -403,6 +403,11 @@ impl Sagas {
         self.workers
             .busy()
             .for_each(|worker| self.plans.on_busy(worker));
+        for (txn, name) in cx.decisions.sagas().attempts() {
+            if !self.workers.knows(*txn) {
+                self.plans.on_inherited(cx, name);
+            }
+        }
         for (key, record) in self.plans.on_tick(cx) {
             self.propose_plan(cx, key, record, None);
         }

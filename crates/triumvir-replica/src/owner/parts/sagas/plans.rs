@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Declared, Need, Plan, SagaRecord, Step, StepKind, Task};
+use triumvir_protocol::sagas::{
+    Declared, Deployed, Need, Plan, SagaName, SagaRecord, Step, StepKind, Task, list_of,
+};
 use triumvir_wire::sagas::{Worker, objection};
 use triumvir_wire::{ApiError, Code, v1};
 
@@ -18,6 +20,8 @@ const GONE: Duration = Duration::from_secs(2);
 const RESTARTS: Duration = Duration::from_secs(30);
 /// The same from feature level 12 on, where no saga can mix the two. New sagas wait so long for a canary that is withdrawn.
 const WITHDRAWN: Duration = Duration::from_secs(5);
+/// How long the workers of a plan get to find a new leader.
+const RECONNECTS: Duration = Duration::from_secs(10);
 /// How long it counts if it is in the way of no other.
 const UNUSED: Duration = Duration::from_secs(24 * 3600);
 /// How many plans may be declared, of all kinds.
@@ -89,6 +93,31 @@ impl Plans {
         }
     }
 
+    /// The saga `name` has an attempt from an earlier leader, whose worker may be too busy to claim.
+    pub(super) fn on_inherited(&mut self, cx: &Context<'_>, name: &SagaName) -> Option<()> {
+        let (sagas, now) = (cx.decisions.sagas(), Instant::now());
+        let (saga, declared) = (sagas.get(name)?, sagas.declared_for(name.kind()));
+        let (by, version) = (
+            saga.attempt.as_ref()?.by.as_ref()?,
+            saga.plan.as_ref()?.version,
+        );
+        let plan = declared.0.keys().find(|plan| {
+            plan.version == version
+                && by.deployed == Some(Deployed::Same(list_of(declared.listed(cx.rules, plan))))
+        })?;
+        let first = Seen {
+            first: now,
+            last: now,
+            alive: now,
+            worker: by.worker.clone(),
+        };
+        self.seen
+            .entry((name.kind().into(), plan.clone()))
+            .or_insert(first)
+            .alive = now;
+        Some(())
+    }
+
     fn seen(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> Option<&Seen> {
         self.seen.get(&(kind.clone(), plan.clone()))
     }
@@ -101,7 +130,7 @@ impl Plans {
 
     /// A new leader has not heard from all workers yet.
     pub(super) fn may_run(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> bool {
-        self.silence(kind, plan) < GONE
+        self.silence(kind, plan) < self.seen(kind, plan).map_or(RECONNECTS, |_| GONE)
     }
 
     fn runs(&self, kind: &Arc<str>, plan: &Arc<Plan>) -> bool {
@@ -178,8 +207,10 @@ impl Plans {
             UNUSED
         } else if self.seen(kind, plan).is_some() && met().next().is_none() {
             GONE
-        } else if deploys && running().any(|other| !are_apart(plan, other)) {
-            WITHDRAWN
+        } else if deploys
+            && running().any(|other| plan.version != other.version || !are_apart(plan, other))
+        {
+            self.seen(kind, plan).map_or(RECONNECTS, |_| WITHDRAWN)
         } else {
             RESTARTS
         };

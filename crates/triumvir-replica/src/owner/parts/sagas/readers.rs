@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tokio::time::Instant;
-use triumvir_protocol::sagas::{Refusal, Saga, SagaName};
+use triumvir_protocol::sagas::{Plan, Refusal, Saga, SagaName, list_of};
 use triumvir_wire::{ApiError, Code, sagas, v1};
 
 use super::plans::Plans;
@@ -97,8 +97,18 @@ pub(super) fn explained(
     mut description: v1::SagaDescription,
 ) -> v1::SagaDescription {
     description.chooses = cx.decisions.sagas().trails_for(name.kind()).chooses(saga);
+    let kind = name.kind().into();
+    if let Some(step) = saga
+        .current()
+        .filter(|_| saga.stuck.is_some() && !saga.path.back && !saga.restored && cx.rules.deploys)
+    {
+        let is_other =
+            |plan: &Plan| !plan.is_shared() && list_of(&plan.steps) != list_of(saga.steps());
+        description.other_plan = plans.any(cx, &kind, |plan| {
+            plan.step(&step.name).is_some() && is_other(plan)
+        });
+    }
     if let Some(need) = saga.whole_need() {
-        let kind = name.kind().into();
         description.unserved = plans.is_unserved(cx, &kind, &need);
         description.other_plan =
             description.unserved && plans.any(cx, &kind, |plan| offers::has_code(plan, &need));

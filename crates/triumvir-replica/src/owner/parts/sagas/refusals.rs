@@ -41,8 +41,8 @@ pub(super) fn check_not_lost(cx: &Context<'_>) -> Result<(), ApiError> {
 }
 
 /// Refuses a new saga at a limit. `starting` more are proposed already. A start in a step has twice the room, because the
-/// sagas that fill it might otherwise never end. If one kind has taken more than half of it, the others get half as much
-/// again.
+/// sagas that fill it might otherwise never end. If one kind has taken more than half of it, the others get a reserve,
+/// and small ones a larger one. Children and histories can exceed the limit, and that does not count against the reserve.
 pub(super) fn check_room(
     cx: &Context<'_>,
     name: &SagaName,
@@ -52,15 +52,14 @@ pub(super) fn check_room(
     let (sagas, max) = (cx.decisions.sagas(), cx.config.sagas_max);
     let factor = 1 + usize::from(txn.is_some_and(|txn| sagas.attempted(txn).is_some()));
     let is_full = |used: usize, max: usize, share: fn(&Kind) -> usize| {
-        let own = || sagas.kinds().get(name.kind()).map_or(0, share);
-        let is_crowded_out = || {
-            sagas
-                .kinds()
-                .values()
-                .any(|other| share(other) > own().max(max / 2))
-        };
-        used >= max.saturating_mul(factor)
-            && (used >= max.saturating_add(max / 2) || !is_crowded_out())
+        let room = max.saturating_mul(factor);
+        used >= room && {
+            let own = sagas.kinds().get(name.kind()).map_or(0, share);
+            let largest = sagas.kinds().values().map(share).max().unwrap_or_default();
+            let reserve = if own < max / 10 { max } else { max / 2 };
+            largest <= own.max(max / 2)
+                || used - largest.saturating_sub(max) >= room.saturating_add(reserve)
+        }
     };
     let detail = if is_full(sagas.open() + starting, max, Kind::open) {
         format!("{max} are open, which is `sagas_max`")

@@ -308,6 +308,11 @@ impl Workers {
             .collect()
     }
 
+    /// Whether this leader has handed out the attempt.
+    pub(super) fn knows(&self, txn: TxnId) -> bool {
+        self.holding.contains_key(&txn)
+    }
+
     /// The code of those that have an attempt.
     pub(super) fn busy(&self) -> impl Iterator<Item = &Arc<Worker>> {
         self.holding.values()
