@@ -359,7 +359,7 @@ rules! {
     any_release_serves,
     /// S36: a saga takes another plan although its path so far is none of that plan.
     move_any_past,
-    /// S36: a saga that has jumped takes the plan of a release whose step is not known to choose.
+    /// S36: a saga takes the plan of a release that chooses at other steps of its past.
     move_any_jump,
     /// S36: a worker of another release runs a step after which its own list has another one.
     other_next_ignored,
@@ -367,6 +367,8 @@ rules! {
     unknown_past_ignored,
     /// S36: a saga that keeps its list follows the choice of such a worker.
     foreign_choice_followed,
+    /// S36: it does so if its own release finds that choice in a marker.
+    foreign_marker_followed,
     /// S36: a saga takes another plan although its local step may have left a marker.
     move_beside_marker,
     /// S37: a cancel is lost if the last step succeeds, although that has a compensation.

@@ -11,7 +11,9 @@ use tokio::time::Instant;
 
 use crate::log_store::LogReader;
 use crate::machine::Raft;
+use crate::replicated_log::stopped;
 use crate::types::TypeConfig;
+use crate::{ReplicatedLog, Stopped};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// So many bytes of entries may always follow a snapshot. After a large one it is half its size, which bounds the share of
@@ -21,6 +23,23 @@ const GROWTH_BYTES_MIN: usize = 16 << 20;
 const KEPT_BYTES: usize = 4 << 20;
 /// Entries that are not wanted cause at most one snapshot in this time.
 const UNWANTED_INTERVAL: Duration = Duration::from_secs(10);
+
+impl ReplicatedLog {
+    /// Starts a snapshot. When it is done, it appears in [`Status::snapshot_index`](crate::Status::snapshot_index).
+    ///
+    /// # Errors
+    ///
+    /// When this replica has stopped.
+    pub async fn trigger_snapshot(&self) -> Result<(), Stopped> {
+        self.raft.trigger().snapshot().await.map_err(stopped)
+    }
+
+    /// Replaces the applied entries up to `index` by a snapshot, within some seconds.
+    #[doc(hidden)]
+    pub fn purge_soon(&self, index: u64) {
+        self.unwanted.fetch_max(index, Ordering::Relaxed);
+    }
+}
 
 /// Takes a snapshot and purges the log whenever it has grown too much, until Raft stops. It also purges all entries up to the
 /// index in the result.

@@ -2,7 +2,7 @@
 //! are in `membership`.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -60,7 +60,7 @@ pub struct ReplicatedLog {
     pub(crate) change_lock: Arc<Mutex<()>>,
     takeover: Takeover,
     /// The entries up to this one are to leave the log.
-    unwanted: Arc<AtomicU64>,
+    pub(crate) unwanted: Arc<AtomicU64>,
     writer: Writer,
     old_copy: Arc<OnceLock<String>>,
     watcher: Arc<MetricsWatcher>,
@@ -370,21 +370,6 @@ impl ReplicatedLog {
         }
     }
 
-    /// Starts a snapshot. When it is done, it appears in [`Status::snapshot_index`].
-    ///
-    /// # Errors
-    ///
-    /// When this replica has stopped.
-    pub async fn trigger_snapshot(&self) -> Result<(), Stopped> {
-        self.raft.trigger().snapshot().await.map_err(stopped)
-    }
-
-    /// Replaces the applied entries up to `index` by a snapshot, within some seconds.
-    #[doc(hidden)]
-    pub fn purge_soon(&self, index: u64) {
-        self.unwanted.fetch_max(index, Ordering::Relaxed);
-    }
-
     /// Uses `address` for `replica` instead of its address in the membership. The other replicas
     /// are not affected.
     pub fn override_address(&self, replica: u64, address: impl Into<String>) {
@@ -418,7 +403,7 @@ impl ReplicatedLog {
     }
 }
 
-fn stopped(fatal: Fatal<TypeConfig>) -> Stopped {
+pub(crate) fn stopped(fatal: Fatal<TypeConfig>) -> Stopped {
     Stopped {
         reason: fatal.to_string(),
     }

@@ -33,6 +33,8 @@ pub struct CurrentStep {
     pub progress: Option<Arc<str>>,
     /// The call or local step has done its work, although its commit request was refused.
     pub took_effect: bool,
+    /// The local step may have the marker of a worker whose choice the saga must not follow.
+    pub has_foreign_marker: bool,
 }
 
 impl CurrentStep {

@@ -46,7 +46,11 @@ impl Saga {
         by.deployed = match place.fit(rules, (declared, trails), &worker) {
             None => return false,
             Some(Fit::Keeps) => None,
-            Some(Fit::Plain) => Some(Deployed::Other(theirs)),
+            Some(Fit::Plain) => {
+                self.step.has_foreign_marker =
+                    self.is_at(StepKind::Local) && !rules.foreign_marker_followed();
+                Some(Deployed::Other(theirs))
+            }
             Some(fit) => {
                 if fit == Fit::Moves {
                     self.take_plan(&theirs);
@@ -92,7 +96,7 @@ impl Saga {
                 goto,
                 ..Then::default()
             };
-        matches!(self.deployed(), Some(Deployed::Other(_)))
+        (self.step.has_foreign_marker || matches!(self.deployed(), Some(Deployed::Other(_))))
             && !is_plain
             && !rules.foreign_choice_followed()
     }
@@ -153,6 +157,7 @@ impl Saga {
             .iter()
             .filter(|own| is_past(own) && new.step(&own.name).is_none());
         let steps: Vec<_> = lost.chain(merged).cloned().collect();
+        self.step.has_foreign_marker = false;
         self.pinned = steps.len() == new.steps.len();
         let moved = |at: usize| {
             let found = steps

@@ -120,7 +120,8 @@ impl Place {
         if is_proven && are_named_alike(own.iter().filter(is_current), theirs.iter().copied()) {
             return Some(Fit::Plain);
         }
-        let has_jumps = self.jumps & !their_trail.chosen == 0 || rules.move_any_jump();
+        let missed = their_trail.chosen & !trail.chosen & bit(self.reach).wrapping_sub(1);
+        let has_jumps = (self.jumps & !their_trail.chosen) | missed == 0 || rules.move_any_jump();
         if has_jumps && self.may_move(rules, declared, worker, &theirs) {
             return Some(Fit::Moves);
         }

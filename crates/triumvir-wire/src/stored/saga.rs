@@ -68,6 +68,7 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         is_history: saga.is_history,
         seed: saga.seed,
         has_missed: saga.mailbox.has_missed,
+        has_foreign_marker: saga.step.has_foreign_marker,
         pinned: saga.pinned,
         cancel: i32::from(match saga.cancel {
             None => v1::SagaCancel::Unspecified,
@@ -133,6 +134,7 @@ fn current_step(stored: &v1::StoredSaga) -> Result<CurrentStep, WireError> {
         given_up: stored.given_up.as_deref().map(Into::into),
         wake: stored.wake,
         postponed: stored.postponed,
+        has_foreign_marker: stored.has_foreign_marker,
         progress: stored.progress.as_deref().map(Into::into),
         took_effect: stored.took_effect.unwrap_or_else(says_took_effect),
     })

@@ -89,6 +89,7 @@ fn facts(saga: &SagaView) -> Vec<(String, String)> {
     facts
 }
 
+const IF_SAME_WORK: &str = "if the deploy has moved no work past this step, to move it";
 const IF_NO_EFFECT: &str = "if it has had no effect, to undo the saga";
 
 /// A label, and a command that runs as it stands.
@@ -103,7 +104,7 @@ fn commands(saga: &SagaView) -> Vec<Hint> {
         "stuck" => {
             all.extend(
                 saga.other_plan
-                    .then(|| command(saga, "to move it", "move", " --because 'TEXT'")),
+                    .then(|| command(saga, IF_SAME_WORK, "move", " --because 'TEXT'")),
             );
             let label = if saga.other_plan && saga.took_effect {
                 "after the move"
@@ -118,7 +119,12 @@ fn commands(saga: &SagaView) -> Vec<Hint> {
             });
         }
         _ if saga.other_plan => {
-            all.push(command(saga, "to move it", "move", " --because 'TEXT'"));
+            let kind = saga.name.split('/').next().unwrap_or_default();
+            all.push((
+                "to compare the plans:".to_owned(),
+                format!("triumvir saga plans --kind {kind}"),
+            ));
+            all.push(command(saga, IF_SAME_WORK, "move", " --because 'TEXT'"));
         }
         _ if saga.unserved && saga.undo => {
             all.push(skip(saga, "if you have undone it by hand", "done"));
@@ -158,7 +164,7 @@ fn skips_as_done(saga: &SagaView, lead: &str) -> Vec<Hint> {
     let hint = |then: &str, end| skip(saga, &format!("{lead}{then}"), end);
     match sagas::next_step(saga) {
         _ if saga.undo => vec![hint("", "done")],
-        _ if saga.chooses || saga.other_plan => vec![
+        _ if saga.chooses || saga.other_plan || saga.unserved => vec![
             hint(", and STEP follows", "done --go-to STEP"),
             hint(", and no step follows", "done --last"),
         ],

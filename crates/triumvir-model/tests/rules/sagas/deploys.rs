@@ -15,7 +15,8 @@ const MOVED: &str = "a saga ends in another plan than it began with";
 const WAITS: &str = "a worker has a step, and does not get it";
 
 /// Each step has its name, and after `>` its choices. `+` chooses nothing, and `.` ends the saga.
-const RELEASES: [&[&str]; 3] = [
+const RELEASES: [&[&str]; 4] = [
+    &["open pack charge ship", "prepay open pack>ship charge ship"],
     &[
         "charge ship",
         "charge ship>. refund",
@@ -290,7 +291,9 @@ mutants! {
     s36_any_release_serves: any_release_serves, Run::default(), PATH;
     s36_move_any_past: move_any_past, Run::default(), PATH;
     s36_move_any_jump: move_any_jump, Run::default(), PATH;
-    s36_keep_unproven: keep_unproven, Run::default(), PATH;
-    s36_choice_keeps_plan: choice_keeps_plan, Run::default(), PATH;
+    s36_other_next_ignored: other_next_ignored, Run::default(), PATH;
+    s36_foreign_choice_followed: foreign_choice_followed, Run::default(), PATH;
+    s36_unknown_past_ignored: unknown_past_ignored, Run::default(), PATH;
+    s36_foreign_marker_followed: foreign_marker_followed, Run::default(), PATH;
     s36_move_beside_marker: move_beside_marker, Run::default(), PATH;
 }

@@ -64,7 +64,6 @@ mutants! {
     s31_history_lost: history_lost, histories(), HISTORY;
     s31_history_of_history: history_of_history, histories(), HISTORY;
     s34_progress_goes_back: progress_goes_back, long_calls(), LONG;
-    s35_effect_forgotten: effect_forgotten, refused_results(), OUTCOME;
 }
 
 /// The restore's reason quotes the earlier one, which the end of the child takes back.
@@ -110,4 +109,12 @@ fn s24_endless_loop() {
         };
         assert_eq!([false, true].map(stops_after), [Some(most), None]);
     }
+}
+
+/// Rule S38 would cover for this one, because the step is a call.
+#[test]
+fn s35_effect_forgotten() {
+    let mut run = refused_results();
+    (run.rules.effect_forgotten, run.rules.abandoned_is_refused) = (true, true);
+    caught("s35_effect_forgotten", &run, OUTCOME);
 }
