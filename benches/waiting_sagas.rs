@@ -57,6 +57,7 @@ pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
     let (client, began) = (client_of(&sides[1].cluster)?, Instant::now());
     fill(&client, "order", args.sagas, None).await?;
     let filled = began.elapsed();
+    let searches = sides[1].search().await?;
     let order = (0..usize::from(args.pairs)).flat_map(|pair| [pair % 2, 1 - pair % 2]);
     for side in order.clone() {
         sides[side].commit(args.times).await?;
@@ -70,6 +71,7 @@ pub(crate) async fn run(triumvir: &Path, args: &Args) -> anyhow::Result<Value> {
     Ok(json!({
         "without": without,
         "with": with,
+        "searches": searches,
         "seconds_to_fill": filled.as_secs_f64(),
         "seconds_until_all_timers_have_fired": fired.as_secs_f64(),
     }))
@@ -162,6 +164,23 @@ impl Side {
         self.p99_millis.push(measured.millis(0.99));
         self.latency.add(measured.latency)?;
         self.note_memory()
+    }
+
+    /// Asks five times for the newest 100 of all keys, of a ninth, and of a few.
+    async fn search(&mut self) -> anyhow::Result<Vec<Value>> {
+        let (client, mut figures) = (client_of(&self.cluster)?, Vec::new());
+        let leader = ProcessName::Replica(self.cluster.wait_leader().await?);
+        for prefix in ["", "1", "1234"] {
+            let (before, mut millis) = (megabytes(&self.cluster, &leader)?, Vec::new());
+            for _ in 0..5 {
+                let began = Instant::now();
+                client.sagas().find("order", prefix, 100, None).await?;
+                millis.push(began.elapsed().as_millis());
+            }
+            let after = megabytes(&self.cluster, &leader)?;
+            figures.push(json!({"prefix": prefix, "millis": millis, "megabytes_before_and_after": [before, after]}));
+        }
+        Ok(figures)
     }
 
     async fn kill_leader(&mut self) -> anyhow::Result<()> {

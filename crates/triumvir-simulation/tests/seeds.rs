@@ -111,6 +111,7 @@ fn the_rules_that_make_a_step_happen_once_are_needed() {
         ("release_unfenced", 3, 3, "repeated step"),
         ("move_at_pre_commit", 69, 6, "wrong steps"),
         ("restored_saga_runs", 6, 12, "repeated step"),
+        ("any_release_serves", 3, 3, "mixed path"),
         ("undo_by_list", 12, 3, "wrong route"),
         ("signal_twice", 12, 3, "as letter"),
         ("signal_before_commit", 9, 3, "as letter"),

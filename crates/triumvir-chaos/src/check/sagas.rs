@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Anomaly, Check, End};
-use crate::history::{History, Saga, effects};
+use crate::history::{END, History, Release, Saga, effects};
 
 /// The lists that a saga may leave, after `start`, with the state in which it ends.
 const COURSES: [(&str, &[&str]); 4] = [
@@ -25,7 +25,13 @@ pub(super) fn check(history: &History, end: &End<'_>) -> Vec<Check> {
     ]
     .map(Check::new);
     let mut keys = BTreeSet::new();
+    let mut paths = Check::new("every saga under deploys ends, on a path that one release has");
     for saga in history.sagas.iter().filter(|saga| saga.route.is_empty()) {
+        let anomaly = |(kind, what)| Anomaly::new(kind, format!("saga {} {what}", saga.name));
+        if !saga.releases.is_empty() {
+            paths.examine(path(saga).or_else(|| outcome(saga)).map(anomaly));
+            continue;
+        }
         let stores = saga.at.iter().filter_map(|at| end.at(at));
         let lists = stores.map(|store| store.lists.get(&saga.name).map_or(&[][..], Vec::as_slice));
         let lists: Vec<_> = lists.map(effects).collect();
@@ -35,11 +41,36 @@ pub(super) fn check(history: &History, end: &End<'_>) -> Vec<Check> {
             outcome(saga),
         ];
         for (check, finding) in checks.iter_mut().zip(findings) {
-            let anomaly = |(kind, what)| Anomaly::new(kind, format!("saga {} {what}", saga.name));
             check.examine(finding.map(anomaly));
         }
     }
-    checks.into_iter().filter(|one| one.examined > 0).collect()
+    checks
+        .into_iter()
+        .chain([paths])
+        .filter(|one| one.examined > 0)
+        .collect()
+}
+
+fn path(saga: &Saga) -> Finding {
+    let end = (saga.state.as_deref() == Some("done")).then_some(END);
+    let (first, later) = saga.path.split_first()?;
+    let has_it = |steps: &Release| {
+        let mut moves = saga
+            .path
+            .iter()
+            .zip(later.iter().map(String::as_str).chain(end));
+        steps.first().is_some_and(|(name, _)| name == first)
+            && moves.all(|(from, to)| {
+                steps
+                    .iter()
+                    .any(|(name, targets)| name == from && targets.iter().any(|one| one == to))
+            })
+    };
+    let what = format!(
+        "has taken the path {:?} under the releases {:?}",
+        saga.path, saga.releases
+    );
+    (!saga.releases.iter().any(has_it)).then_some(("mixed path", what))
 }
 
 /// A restored cluster cannot know what a saga has done that it has lost.

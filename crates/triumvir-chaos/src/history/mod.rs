@@ -12,8 +12,8 @@ pub use outbox::Outbox;
 pub(crate) use outbox::ROW;
 pub use reader::{History, HistoryError};
 pub use recorder::{HISTORY_FILE, Recorder, Tally};
-pub(crate) use sagas::effects;
 pub use sagas::{EFFECTS, Saga};
+pub(crate) use sagas::{END, Release, effects};
 
 use std::collections::{BTreeMap, BTreeSet};
 

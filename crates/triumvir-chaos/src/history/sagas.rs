@@ -14,6 +14,11 @@ pub const EFFECTS: [&str; 6] = [
     "undo reserve",
 ];
 
+/// The steps of a program in the order of its list, each with those that can follow it.
+pub(crate) type Release = Vec<(String, Vec<String>)>;
+/// What follows the last step of a path.
+pub(crate) const END: &str = "";
+
 /// A saga at the end of the run.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Saga {
@@ -52,6 +57,14 @@ pub struct Saga {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub disorder: Option<String>,
+    /// If it runs under deploys: the releases of its code.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub releases: Vec<Release>,
+    /// The steps that it has then done.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub path: Vec<String>,
 }
 
 /// The effects in a saga's list.

@@ -26,12 +26,15 @@ impl Sagas<'_> {
         loop {
             sleep(AGAIN).await;
             let is_last = all_started.is_cancelled();
-            let (Ok(mut open), Ok(tours)) =
-                (list(self.kind.clone()).await, list(self.tour_kind()).await)
-            else {
+            let (Ok(mut open), Ok(tours), Ok(deployed)) = (
+                list(self.kind.clone()).await,
+                list(self.tour_kind()).await,
+                list(self.release_kind()).await,
+            ) else {
                 continue;
             };
-            open.sagas.extend(tours.sagas);
+            open.sagas
+                .extend(tours.sagas.into_iter().chain(deployed.sagas));
             if is_last && open.sagas.is_empty() {
                 return;
             }
@@ -55,6 +58,11 @@ impl Sagas<'_> {
     }
 
     async fn help(&self, saga: &SagaDescription) -> anyhow::Result<()> {
+        // Its steps have no effects. A choice of another release is refused, and the saga then needs its own.
+        if (saga.restored || saga.took_effect()) && saga.name.starts_with(&self.release_kind()) {
+            self.target.client.sagas().retry(&saga.name).await?;
+            return Ok(());
+        }
         if saga.restored && saga.name.starts_with(&self.tour_kind()) {
             let because = "the children that it has started since the backup are lost";
             self.target

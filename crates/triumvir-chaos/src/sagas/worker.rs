@@ -13,7 +13,7 @@ use super::{AGAIN, Sagas, effect};
 /// How long a first attempt may take, and how long a saga waits for its signal.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a claim waits.
-const CLAIM_WAIT: Duration = Duration::from_secs(5);
+pub(super) const CLAIM_WAIT: Duration = Duration::from_secs(5);
 
 impl Sagas<'_> {
     pub(super) fn order_plan(&self) -> SagaPlan {
