@@ -87,6 +87,7 @@ impl Place {
     ) -> Option<Fit> {
         let own = &self.plan.steps;
         if let Some((wait, signal)) = self.signal.as_ref().filter(|_| !self.turns)
+            && worker.version <= self.plan.version
             && worker
                 .step(wait)
                 .is_some_and(|wait| wait.kind == StepKind::Wait && !wait.signals.contains(signal))

@@ -90,12 +90,18 @@ impl Owner {
             if let Record::FeatureLevel(level) = record {
                 feature_level::check(level)?;
             }
-            if matches!(&record, Record::Saga(_, record) if record.erases()) {
-                self.erased = Some(index);
-            }
             self.apply_record(index, record)?;
         }
         Ok(())
+    }
+
+    fn apply_to_state(&mut self, index: u64, record: Record) -> Effect {
+        let erases = matches!(&record, Record::Saga(_, record) if record.erases());
+        let effect = self.decisions.apply(index, record);
+        if erases && matches!(effect, Effect::Saga(Ok(_))) {
+            self.erased = Some(index);
+        }
+        effect
     }
 
     fn apply_record(&mut self, index: u64, record: Record) -> Result<(), ReplicaError> {
@@ -110,7 +116,7 @@ impl Owner {
         if let Record::Failed(failed) = &record {
             self.activity.failed(failed);
         }
-        let effect = self.decisions.apply(index, record);
+        let effect = self.apply_to_state(index, record);
         self.observe(index);
         match effect {
             Effect::Transaction(txn) => self.on_transaction_applied(txn),
