@@ -1,8 +1,9 @@
 //! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
 //! application do.
 
-use triumvir_testkit::is_mysql;
-use triumvir_tests::packages::{pytest, with_mysql, with_mysql_options, with_postgres};
+use triumvir_tests::packages::{
+    pytest, with_galera, with_mysql, with_mysql_options, with_postgres,
+};
 
 const CONTRACT: &str = "tests/test_contract.py";
 const COSTS: &str = "tests/test_costs.py";
@@ -77,17 +78,7 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
 /// Proves: local steps work on Galera, which has no XA, and a function that commits there is not retried.
 #[tokio::test(flavor = "multi_thread")]
 async fn local_steps_run_on_galera() -> anyhow::Result<()> {
-    if is_mysql() {
-        return Ok(());
-    }
-    let one_node = [
-        "--wsrep-on=on",
-        "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
-        "--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:0;gcache.size=1M",
-        "--wsrep-cluster-address=gcomm://",
-        "--binlog-format=row",
-    ];
-    with_mysql_options(pytest(&["tests/test_galera.py"])?, &one_node).await
+    with_galera(pytest(&["tests/test_galera.py"])?).await
 }
 
 /// Proves: timeouts leave few sessions at a server that waits for its semi-synchronous replica.

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 use triumvir_testkit::Postgres;
-use triumvir_tests::packages::{pass, tests_of, with_mysql, with_mysql_options, with_postgres};
+use triumvir_tests::packages::{
+    pass, tests_of, with_galera, with_mysql, with_mysql_options, with_postgres,
+};
 use triumvir_tests::{Setup, System, path};
 
 fn cargo(subcommand: &str, arguments: &[&str]) -> anyhow::Result<Command> {
@@ -54,6 +56,20 @@ async fn local_steps_with_a_standby_server() -> anyhow::Result<()> {
     let only = |name| cargo("test", &["--test=servers", "--", name]);
     with_postgres(only("standby::postgres")?).await?;
     with_mysql_options(only("standby::mysql")?, &["--log-bin=binlog"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn local_steps_on_galera() -> anyhow::Result<()> {
+    with_galera(cargo(
+        "test",
+        &[
+            "--test=servers",
+            "--",
+            "mysql::a_local_step",
+            "--skip=standby::",
+        ],
+    )?)
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

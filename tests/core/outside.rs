@@ -19,7 +19,12 @@ impl Application {
     }
 
     /// Returns the status and the body.
-    async fn ask(&self, method: Method, path: &str, body: &Value) -> anyhow::Result<(u16, Value)> {
+    pub(crate) async fn ask(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> anyhow::Result<(u16, Value)> {
         let request = reqwest::Client::new().request(method, format!("{}/{path}", self.0));
         let request = request.header("content-type", "application/json");
         let answer = request.body(body.to_string()).send().await?;

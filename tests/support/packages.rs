@@ -131,3 +131,15 @@ pub async fn pass(command: &mut Command) -> anyhow::Result<String> {
     ensure!(output.status.success(), "{report}");
     Ok(report.into_owned())
 }
+
+/// Runs `tests` with a Galera cluster of one node.
+pub async fn with_galera(tests: Command) -> anyhow::Result<()> {
+    let one_node = [
+        "--wsrep-on=on",
+        "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+        "--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:0;gcache.size=1M",
+        "--wsrep-cluster-address=gcomm://",
+        "--binlog-format=row",
+    ];
+    with_mysql_options(tests, &one_node).await
+}

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Error, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use triumvir_adapter::database::{Dialect, Queries, TextRow};
-use triumvir_client::TxnId;
+use triumvir_client::{TxnId, payload};
 use triumvir_outbox::sql::{MYSQL, SqlTable};
 use triumvir_outbox::table::{FIRST, Range, State, Table as _};
 use triumvir_tests::{Left, Setup, System, wait};
@@ -130,6 +130,16 @@ async fn rows_are_delivered_at_once_after_a_restore() -> anyhow::Result<()> {
 /// The rows of one batch have nothing to do with each other.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_drops_only_the_refused_message_of_a_batch() -> anyhow::Result<()> {
+    drop_from_batch(true).await
+}
+
+/// The same holds for an id without the mark that released relays need.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_is_known_by_its_field() -> anyhow::Result<()> {
+    drop_from_batch(false).await
+}
+
+async fn drop_from_batch(is_relayed: bool) -> anyhow::Result<()> {
     let mut receiver = Receiver::start().await?;
     let setup = Setup::new()
         .one_replica()
@@ -140,9 +150,19 @@ async fn an_operator_drops_only_the_refused_message_of_a_batch() -> anyhow::Resu
             format!("webhook:chat=http://{}/", receiver.address),
         );
     let rig = Rig::start(Server::postgres().await?, setup).await?;
-    let part = |data| format!(r#"{{"publish": [{{"to": "chat", "key": "k", "data": "{data}"}}]}}"#);
-    let rows = ["poison", "good"].map(|data| insert("hooks", &part(data)));
-    rig.sql(&rows.join(";")).await?;
+    let messages = ["poison", "good"].map(|data| json!({"to": "chat", "key": "k", "data": data}));
+    if is_relayed {
+        let rows = messages.map(|one| insert("hooks", &json!({"publish": [one]}).to_string()));
+        rig.sql(&rows.join(";")).await?;
+    } else {
+        let part = json!({"batch": true, "publish": messages}).to_string();
+        rig.system
+            .client
+            .transaction()
+            .at("hooks", payload(part))
+            .commit()
+            .await?;
+    }
     loop {
         let request = receiver.next().await?;
         if request.body == b"good" {

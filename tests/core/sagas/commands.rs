@@ -169,7 +169,7 @@ async fn a_schedule_has_policies_and_a_pause() -> anyhow::Result<()> {
 async fn cancels_tell_the_truth_and_hints_compensate() -> anyhow::Result<()> {
     let system = System::start_with(Setup::clear_text()).await?;
     let orders = Orders::at(&system, &FIRST)?;
-    let mail = json!({"name": "mail", "kind": "call", "timeout_millis": PATIENT});
+    let mail = json!({"name": "mail", "kind": "call", "pivot": true, "timeout_millis": PATIENT});
     let plan = [call("charge"), mail];
     orders.start("late").await?;
     orders.run(&plan, "charge", json!([])).await?;

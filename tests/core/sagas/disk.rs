@@ -5,8 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use serde_json::json;
+use tokio::process::Command;
 use triumvir_client::{Client, ListSagasRequest, SagaPlan, SagaState, SagaStep, put};
-use triumvir_tests::{DEADLINE, Left, PARTICIPANTS, Setup, System, wait};
+use triumvir_tests::{DEADLINE, FIRST, Left, PARTICIPANTS, Setup, System, wait};
 
 /// Their rows take several batches, and several pages of a list.
 const COUNT: u64 = 300;
@@ -164,5 +165,80 @@ async fn waiting_sagas_are_restored() -> anyhow::Result<()> {
         close(&client, 7).await?;
         ensure!(open(&client).await? == 19);
     }
+    Ok(())
+}
+
+/// Proves: a search pages through sagas on disk, in memory and ended, in the order of their starts.
+#[tokio::test(flavor = "multi_thread")]
+async fn sagas_are_found_by_the_beginning_of_their_keys() -> anyhow::Result<()> {
+    let system = start().await?;
+    let client = &system.client;
+    for key in [17, 2, 1, 100, 0, 12] {
+        fill(client, key..key + 1, None).await?;
+    }
+    park(client, 6).await?;
+    close(client, 100).await?;
+    fill(client, 11..12, None).await?;
+    let mut found = Vec::new();
+    for _ in 0..3 {
+        found.extend(client.sagas().find("order", "1", 2, found.last()).await?);
+    }
+    let keys: Vec<_> = found
+        .iter()
+        .map(|saga| &saga.name["order/".len()..])
+        .collect();
+    ensure!(keys == ["11", "12", "100", "1", "17"], "{keys:?}");
+    Ok(())
+}
+
+/// Proves: a replica that joins after an erasure has nothing of that saga in its files, and a start still finds it ended.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_saga_does_not_reach_a_new_replica() -> anyhow::Result<()> {
+    let (mut system, _) = super::deploys::start(Setup::clear_text().one_replica()).await?;
+    let client = system.client.clone();
+    let (sagas, name) = (client.sagas(), "order/lovelace");
+    sagas.start("order/kept", json!("Baker Street")).await?;
+    sagas.start(name, json!("Lombard Street")).await?;
+    ensure!(sagas.erase(name, "on request").await.is_err(), "it is open");
+    sagas.cancel(name).await?;
+    let before = system.wait_status(&FIRST).await?.snapshot;
+    ensure!(sagas.erase(name, "on request").await?.input.is_empty());
+    wait("a snapshot", async || {
+        let now = system.cluster.status(&FIRST).await?.snapshot;
+        Ok((now > before).then_some(()).ok_or(now))
+    })
+    .await?;
+    let new = system.add_voter(2).await?;
+    system.wait_caught_up(2).await?;
+    let folder = system.cluster.slot(&new)?.folder();
+    for (text, status) in [("Baker Street", 0), ("Lombard Street", 1), ("lovelace", 1)] {
+        let found = Command::new("grep")
+            .args(["-rqF", text])
+            .arg(folder)
+            .status()
+            .await?;
+        ensure!(found.code() == Some(status), "{text}");
+    }
+    ensure!(sagas.start(name, json!("Lombard Street")).await?.state() == SagaState::Undone);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_reaches_the_history_of_a_predecessor() -> anyhow::Result<()> {
+    let (system, orders) = super::deploys::start(Setup::clear_text().one_replica()).await?;
+    let wait = json!({"name": "mail", "kind": "wait", "signals": ["letter"]});
+    let plan = json!({"history": "archive", "steps": [wait, super::api::call("close")]});
+    for _ in 0..2 {
+        orders
+            .post("1/signals", json!({"name": "letter", "start": {}}))
+            .await?;
+        orders.run_as(&plan, "close", json!([])).await?;
+    }
+    let sagas = system.client.sagas();
+    let histories = sagas.find("archive", "", 10, None).await?;
+    ensure!(histories.len() == 2 && sagas.erase("order/1", "asked").await.is_err());
+    try_join_all(histories.iter().map(|one| sagas.cancel(&one.name))).await?;
+    sagas.erase("order/1", "asked").await?;
+    ensure!(sagas.find("archive", "", 10, None).await?.is_empty());
     Ok(())
 }

@@ -130,7 +130,7 @@ async fn plans_without_a_version_follow_their_workers() -> anyhow::Result<()> {
 }
 
 /// The plan of a service. It has each step with a minus elsewhere.
-fn service(version: u32, steps: &str) -> Value {
+pub(super) fn service(version: u32, steps: &str) -> Value {
     let step = |name: &str| name.strip_prefix('-').map_or_else(|| call(name), elsewhere);
     json!({"version": version, "steps": steps.split(' ').map(step).collect::<Vec<_>>()})
 }

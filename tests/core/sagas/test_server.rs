@@ -16,7 +16,7 @@ use crate::core::outside::Application;
 
 const DAY: u64 = 86_400_000;
 
-async fn start(options: &[&str]) -> anyhow::Result<(Child, Orders)> {
+pub(super) async fn start(options: &[&str]) -> anyhow::Result<(Child, Orders)> {
     let mut command = Command::new(binary());
     remove_variables(command.arg("test-server").args(options));
     let mut server = command
