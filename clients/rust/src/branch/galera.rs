@@ -46,7 +46,8 @@ impl Dialect for Galera {
     }
 
     fn drops_guard(&self) -> &'static [u16] {
-        // A changed row under snapshot isolation, and a deadlock or a conflict with another node.
-        &[1020, 1213]
+        // A changed row under snapshot isolation, a lock timeout with `innodb_rollback_on_timeout`, and a deadlock or a
+        // conflict with another node.
+        &[1020, 1205, 1213]
     }
 }
