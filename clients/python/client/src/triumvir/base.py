@@ -94,6 +94,9 @@ class Client:
         check_joins(entry, is_strict=bool(self._databases))
         return entry.transaction
 
+    def _before_lone_start(self) -> None:
+        """A saga is about to start outside any transaction. The client of a framework may warn of that."""
+
     def _around(self) -> Steps[Entry | None]:
         for entry in list(around()):
             if not isinstance(entry, Entry) or (yield from self._cluster.is_same(entry.transaction._state.cluster)):

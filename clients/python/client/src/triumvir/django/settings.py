@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -10,13 +11,29 @@ from django.db import connections
 
 from ..client import Triumvir
 from ..ids import NAME
+from .engines import test_blocks
+
+log = logging.getLogger("triumvir")
+
+
+class Client(Triumvir):
+    _has_warned = False
+
+    def _before_lone_start(self) -> None:
+        opened = connections.all(initialized_only=True)
+        if not Client._has_warned and any(one.atomic_blocks != test_blocks(one) for one in opened):
+            Client._has_warned = True
+            log.warning(
+                "a saga that is started inside Django's own `atomic` starts at once, and a rollback does not stop it. "
+                "Use `triumvir.django.atomic`, start it in `on_commit`, or write the start to the outbox"
+            )
 
 
 @functools.cache
 def client() -> Triumvir:
     """The client of this project."""
     options = getattr(settings, "TRIUMVIR", {})
-    made = Triumvir(**{key: value for key, value in options.items() if key not in ("databases", "prompt")})
+    made = Client(**{key: value for key, value in options.items() if key not in ("databases", "prompt")})
     made._cluster.known.update(options["databases"].values() if options.get("databases") else settings.DATABASES)
     return made
 

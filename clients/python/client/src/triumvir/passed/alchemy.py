@@ -17,7 +17,7 @@ from .. import sql
 from ..borrowed.branch import Branch, Loan, level_of, override, verify_in_branch
 from ..borrowed.snapshot import Snapshot
 from ..causes import is_read_only
-from ..sql import abandoned, opening, xa
+from ..sql import abandoned, opening, sessions, xa
 from ..sql.drivers import KINDS, first_value, is_idle
 from ..sql.events import hold_back
 from ..sql.mistakes import COMMITTED, FAILED, SESSION_ROLLED_BACK
@@ -122,6 +122,7 @@ class Alchemy(Branch):
             self.refuse(objects.STALE)
         self.listen(session, "after_flush", lambda *_: objects.note_flush(session, self.terms.fate))
         self.listen(session, "before_attach", lambda _, one: objects.is_stale(one) and self.refuse(objects.STALE))
+        self.listen(session, "after_transaction_create", lambda _, begun: sessions.mark(begun, self.terms))
         self.listen(session, "after_begin", lambda _, __, connection: self.enlist(connection))
         self.listen(
             session, "after_transaction_end", lambda _, ended: None if ended.parent else self.note(SESSION_ROLLED_BACK)

@@ -22,8 +22,9 @@ from ..sql.drivers import KINDS, first_value
 from ..sql.events import hold_back
 from ..sql.mistakes import CLOSED, COMMITTED, FAILED, SESSION_ROLLED_BACK
 from ..sql.scanner import may_write
+from ..sql.sessions import SessionMark, mark
 from ..steps import Steps, Wait, run
-from ..transactions import objects
+from ..transactions import marks, objects
 from ..transactions.context import Runner, check_stray, runner
 from .block import BUSY, Block
 from .driver import Driver, needs_begin
@@ -119,6 +120,22 @@ class Level:
     begun: list[Any] = field(default_factory=list)
     """The savepoints from `begin()`."""
     has_written: bool = False
+    mark: SessionMark | None = None
+
+    def begin(self, session: HeldSession) -> None:
+        self.own, self.has_written = session.begin_nested(), False
+        self.own.triumvir_mark, self.mark = None, SessionMark(session, session.driver.held.terms)
+
+    def commit(self) -> None:
+        self.own.commit()
+
+    def rollback(self) -> None:
+        # The library would end the application's open savepoints without an event.
+        while (inner := self.own.session.get_nested_transaction()) and getattr(inner, "triumvir_mark", None):
+            inner.rollback()
+        self.own.rollback()
+        if self.mark:
+            self.mark.roll_back()
 
 
 class HeldConnection(Connection):
@@ -174,10 +191,10 @@ class HeldSession(Session):
             level = driver.levels[-1]
             driver.watch.is_committing = how == "commit"
             try:
-                getattr(level.own, how)()
+                getattr(level, how)()
             finally:
                 driver.watch.is_committing = False
-            level.own, level.has_written = self.begin_nested(), False
+            level.begin(self)
         elif how == "commit":
             self.flush()
         else:
@@ -199,6 +216,25 @@ def hold_events(session: Session, _: object, connection: Connection) -> None:
     """For the session of a block, and for one that the application has bound to the connection of a block."""
     if driver := driver_of(connection):
         hold_back(session, driver.held.state, driver.call)
+
+
+@event.listens_for(Session, "after_transaction_create")
+def mark_transaction(session: Session, transaction: Any) -> None:
+    if driver := driver_of(getattr(session, "bind", None)):
+        mark(transaction, driver.held.terms)
+        if not transaction.parent and session is not driver.session:
+            transaction.triumvir_mark = SessionMark(session, driver.held.terms)
+
+
+@event.listens_for(Session, "after_begin")
+def mark_statement(session: Session, transaction: Any, connection: Connection) -> None:
+    """A savepoint that a session makes for its own `commit` and `rollback` must take nothing back."""
+    if (driver := driver_of(connection)) and connection.in_nested_transaction():
+        points, own = driver.watch.savepoints.open, getattr(transaction, "triumvir_mark", None)
+        if points and transaction.nested and session is driver.session:
+            points[-1].mark = None
+        elif points and not transaction.nested and "savepoint" in session.join_transaction_mode:
+            points[-1].mark = own or SessionMark(session, driver.held.terms)
 
 
 def watch_other(session: HeldSession, transaction: Any, connection: Connection) -> None:
@@ -335,6 +371,9 @@ class Alchemy(Driver):
         self.sender = runner()
         if self.levels and not text.lstrip().upper().startswith(READING):
             self.levels[-1].has_written = True
+            for one in marks.of_sessions(held.state):
+                if one.participant == held.terms.participant and not one.has_changes:
+                    one.has_changes = may_write(text, self.kind == "mariadb")
         return text
 
     def after_statement(self) -> None:
@@ -345,7 +384,10 @@ class Alchemy(Driver):
     def handle(self, block: Block) -> Any:
         def enter() -> Any:
             self.hand_out()
-            self.levels.append(Level(self.session.begin_nested() if self.session else None))
+            level = Level()
+            if self.session:
+                level.begin(self.session)
+            self.levels.append(level)
             return self.handed
 
         return self.call(enter)

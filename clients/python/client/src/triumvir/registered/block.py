@@ -225,6 +225,7 @@ class Block:
         """Rolls back what this block can. Raises `NotPrepared` if the error only follows from an earlier one."""
         state, watch = self._state, self._watch
         first = watch.failure
+        self._terms.check_additions(error)
         try:
             if self._driver and not self._held.has_ended:
                 yield from self._roll_back(self._driver, error)

@@ -5,8 +5,11 @@ from __future__ import annotations
 import itertools
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from typing import Any
 
 from ..transactions.context import Runner, runner
+from ..transactions.marks import Mark
+from ..transactions.terms import Terms
 
 # The savepoints and blocks that the running code, or the code that has started it, has opened.
 _opened: ContextVar[tuple[Span, ...]] = ContextVar("triumvir_opened", default=())
@@ -37,16 +40,20 @@ class Point(Span):
     """The block, if the application means it as a transaction, and not as a savepoint."""
     former: dict[str, str | None] = field(default_factory=dict)
     """The values that the settings had before it, if they were changed since."""
+    mark: Any = None
+    """The `Mark` or `SessionMark` that learns of a rollback to it."""
 
 
 class Savepoints:
-    def __init__(self) -> None:
+    def __init__(self, terms: Terms) -> None:
+        self._terms = terms
         self.open: list[Point] = []
         self._numbers = itertools.count(1)
 
     def add(self, name: str | None = None, begun_in: object = None) -> Point:
         self.note_statement()
         self.open.append(point := Point(name or f"triumvir_{next(self._numbers)}", begun_in, transaction_in=begun_in))
+        point.mark = Mark(self._terms.state, self._terms.participant)
         return point
 
     def note_statement(self) -> None:
@@ -76,4 +83,4 @@ class Savepoints:
 
     def remove(self, point: Point) -> None:
         self.open.remove(point)
-        point.is_open = False
+        point.is_open, point.mark = False, None

@@ -48,7 +48,7 @@ SESSION_SAVEPOINT = re.compile(r"sa_savepoint_\d+")
 class Watch:
     def __init__(self, held: Held) -> None:
         self.held, self.state = held, held.state
-        self.savepoints = Savepoints()
+        self.savepoints = Savepoints(held.terms)
         self.mistake: tuple[str, BaseException | None] | None = None
         """Why the branch cannot succeed any more."""
         self.failure: BaseException | None = None
@@ -304,6 +304,8 @@ class Watch:
             return
         self.savepoints.drop_after(point)
         point.former.clear()
+        if point.mark:
+            point.mark.roll_back()
         if point.is_shared or not point.covers_caller():
             self.note(OVERLAP, self._undone)
         if point in self._before_guard:

@@ -26,6 +26,7 @@ from ..cluster.data import (
 from ..cluster.requests import Requests
 from ..errors import DENIED, Refused, Terminated, Unavailable, Unknown
 from ..steps import Pause, Steps
+from ..transactions import marks
 from ..transactions.branches import Branches
 from .description import Overlap, SagaDescription, Schedule, described, scheduled
 from .plan import REFUSE, Plan
@@ -82,8 +83,10 @@ class BaseSaga(Generic[C]):
             with transaction._state.watch(f"the start of {kind}"):
                 transaction._check_own("start")
                 transaction._check_not_local("the start of a saga")
-                transaction._state.commit.starts.append((saga_name(kind, key), written("the input", input)))
+                start = saga_name(kind, key), written("the input", input)
+                marks.append(transaction._state, transaction._state.commit.starts, start)
         else:
+            self._client._before_lone_start()
             yield from self._client._sagas.start(saga_name(kind, key), written("the input", input), None)
 
     def _find(self, prefix: str, limit: int, after: SagaDescription | None) -> Steps[list[SagaDescription]]:
@@ -145,6 +148,8 @@ def send_from_step(signal: Signal, step: Branches) -> Steps[Refused | None]:
             raise
         return error
     step._state.commit.sent_signals += 1
+    why = f"a rollback cannot take back the step's signal for {signal.saga}: send it after the savepoint has ended"
+    marks.note(step._state, lambda: step._state.doom(why))
     return None
 
 
@@ -177,7 +182,7 @@ class BaseHandle(Generic[C]):
             transaction._check_own("signal")
             transaction._check_not_local("the signal")
             if state.defers(signal := checked()):
-                state.commit.signals.append(signal)
+                marks.append(state, state.commit.signals, signal)
             else:
                 refusal = yield from send_from_step(signal, transaction)
         if refusal:

@@ -15,6 +15,7 @@ from sqlalchemy.orm import Session
 
 from ..transactions.objects import reload, values_of
 from ..transactions.state import State
+from .sessions import rolled_back
 
 COMMIT, ROLLBACK = "after_commit", "after_rollback"
 # The others must not overtake a commit, because their listeners drop its notes.
@@ -78,6 +79,8 @@ class Events:
         if name == COMMIT:
             for instance in self._session:
                 self._values.setdefault(id(instance), (instance, {}))[1].update(values_of(instance))
+        if name == ROLLBACK and self._held:
+            rolled_back(self._session)
         if name == COMMIT or self._held:
             self._held.append((name, arguments, self._notes()))
         else:

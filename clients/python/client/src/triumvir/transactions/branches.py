@@ -9,6 +9,7 @@ from typing import Any
 
 from ..ids import checked_id, checked_name
 from ..values import document
+from . import marks
 from .state import State
 
 log = logging.getLogger("triumvir")
@@ -45,22 +46,39 @@ class Branches:
             document(participant, part)
             self._check_content(participant, part.get("publish"))
             earlier = self.parts.get(participant, {})
-            key = next(iter(part), "")
+            key, added = next(iter(part), ""), part
             if key in LISTS and earlier.keys() == part.keys() == {key}:
                 part = {key: [*earlier[key], *part[key]]}
             else:
                 self._check_new(participant)
             self.parts[participant] = part
+            if "prepared" not in part:
+                marks.note(self._state, lambda: self._take_back(participant, added, part, earlier))
 
     def on_commit(self, function: Callable[[], object]) -> None:
         """Calls `function` once the transaction is committed, and not at all otherwise."""
         self._state.check_open()
         self._check_own("on_commit")
-        self._state.after.hooks.append(function)
+        marks.append(self._state, self._state.after.hooks, function)
 
     def prepared(self) -> list[str]:
         """The participants where the application has prepared work."""
         return [name for name, part in self.parts.items() if "prepared" in part]
+
+    def _take_back(self, name: str, added: dict[str, Any], after: dict[str, Any], before: dict[str, Any]) -> None:
+        rest = self.parts.get(name, {})
+        if rest is after:
+            rest = before
+        elif (key := next(iter(added), "")) in LISTS and key in rest:
+            # Another thread or task has appended to the list since.
+            items = [*rest[key]]
+            for item in added[key]:
+                marks.remove(items, item)
+            rest = {key: items} if items else {}
+        if rest:
+            self.parts[name] = rest
+        else:
+            self.parts.pop(name, None)
 
     def _check_not_local(self, what: str) -> None:
         if database := self._state.databases.local:

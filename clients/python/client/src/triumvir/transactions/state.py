@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sized
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from weakref import WeakValueDictionary
 
 from ..causes import is_blocked
 from ..errors import AlreadyDone, NotPrepared
@@ -60,6 +61,8 @@ class Databases:
     prepared: list[str] = field(default_factory=list)
     """Where this process has prepared work, or has tried to."""
     fates: list[Fate] = field(default_factory=list)
+    session_marks: WeakValueDictionary[int, Any] = field(default_factory=WeakValueDictionary)
+    """Each `SessionMark`. They see the additions of all threads and tasks."""
     local: str | None = None
     """If it is the work of a local step: its only database."""
     leak: str | None = None

@@ -8,6 +8,7 @@ from typing import Union
 from ..errors import NotPrepared
 from ..ids import checked_id, checked_name
 from ..receiving import Key, Once, checked_key
+from . import marks
 from .branches import Branches
 from .state import Fate, Running
 
@@ -51,6 +52,8 @@ class Terms:
             """The message of a block that is not prepared yet, so that this one may be prepared first."""
             self.state.running.append(self._running)
         self.state.databases.entered[participant], self.state.retry.waited_at = None, participant
+        for mark in marks.of_caller(self.state):
+            mark.is_mixed |= mark.participant != participant
         self.fate = Fate()
         self.state.databases.fates.append(self.fate)
         self.is_in_test = False
@@ -73,14 +76,17 @@ class Terms:
         """What the commit request says about the prepared work."""
         return {"prepared": [PROMPT] if self.is_prompt and kind == "postgres" else True}
 
+    def check_additions(self, error: BaseException) -> None:
+        """The block has failed."""
+        if self.savepoint and isinstance(error, Exception) and self._added != self._additions():
+            why = f"{self.what} has failed, and its savepoint cannot take back what was added meanwhile"
+            self.state.doom(why, error)
+
     def end(self, error: BaseException | None, *, is_whole: bool) -> None:
         """The block is left."""
         state = self.state
         if self.savepoint and isinstance(error, Exception):
-            if self._added != self._additions():
-                state.doom(
-                    f"{self.what} has failed, and its savepoint cannot take back what was added meanwhile", error
-                )
+            self.check_additions(error)
         elif error and not isinstance(error, Exception):
             state.doom(f"{self.what} was interrupted by {error!r}, and the program went on", error)
         elif not is_whole:
