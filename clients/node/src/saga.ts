@@ -1,3 +1,4 @@
+import { noteStart } from "./branches/scopes";
 import type { Triumvir } from "./client";
 import { type SagaKey, sagaName, word, written } from "./cluster/saga-data";
 import { checkName, checkOptions } from "./common/checks";
@@ -121,6 +122,7 @@ export class Saga<Input = unknown, D = Databases> {
           state.checkNotLocal("start a saga");
           state.starts.push(checked());
           state.additions++;
+          noteStart(state);
         });
       } else {
         const { name, input } = checked();

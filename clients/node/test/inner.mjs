@@ -158,3 +158,16 @@ test("a write that an inner transaction sends during its rollback does not commi
   });
   await order.fails(mistake(/inner transaction has failed/));
 });
+
+for (const [name, stack] of Object.entries(registered)) {
+  test(`${name}: the rollback of an inner transaction that has started a saga fails the whole`, async () => {
+    const order = (isInside) =>
+      stack.order(async (db, n, transaction) => {
+        const start = () => stack.client.saga("inner").start(n, null, { transaction });
+        await stack.transaction(db, start);
+        await stack.transaction(db, async () => (isInside && (await start()), raise())).catch(ignore);
+      });
+    await order(true).fails(mistake(/cannot take back/));
+    await order(false).commits();
+  });
+}

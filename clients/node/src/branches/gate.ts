@@ -314,6 +314,10 @@ export class BranchGate implements Gate {
     if (!savepoint) return void (isWhole && this.note(mistakes.ROLLED_BACK));
     // With a connection as its argument, a block is alone in its branch.
     if ((isWhole || this.branch.entry.isRegistered) && !savepoints.isOwn(savepoint)) this.note(mistakes.OVERLAP);
+    // A block with `savepoint` has no `former`. It reports that itself, with its error as the cause.
+    if (savepoint.hasStart && (savepoint.former || !savepoint.isBegin)) {
+      this.state.doom(`${this.branch.entry.participant}: ${mistakes.STARTED}`, this.failure?.cause);
+    }
     savepoints.release(savepoint);
     if (!isWhole) savepoints.open.push({ ...savepoint, guests: new Set() });
     return savepoint;

@@ -6,6 +6,8 @@ export const BEGUN = "a BEGIN inside the block has neither COMMIT nor ROLLBACK: 
 export const UNFOLLOWED = "BEGIN, COMMIT or ROLLBACK in a cursor or a query with events. Send it as an ordinary query";
 export const ISOLATION =
   "a transaction inside the block asks for a higher isolation level. Give it to the first `at` as the option `isolation`";
+export const STARTED =
+  "a savepoint cannot take back what was added meanwhile: start the saga after the inner transaction has ended";
 export const OVERLAP =
   "a rollback to a savepoint would also undo concurrent work at this database. Run one after the other";
 export const SHARED_SETTING =

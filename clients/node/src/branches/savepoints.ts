@@ -33,6 +33,8 @@ export interface Savepoint {
   guests: Set<Task>;
   /** Whether it covers work that is not its own. */
   isShared: boolean;
+  /** Whether a saga was started inside it. */
+  hasStart?: boolean;
   /** If it stands for a transaction, whose local settings end with it. */
   former?: Former;
 }

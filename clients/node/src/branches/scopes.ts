@@ -89,6 +89,13 @@ export function noteOpened(connection?: object): void {
   if (branch && connection) branch.connection = connection;
 }
 
+/** Notes the start of a saga in the open savepoints of the caller's tasks. */
+export function noteStart(state: Fate): void {
+  for (const { branch, task } of scopes().filter((scope) => scope.state === state)) {
+    for (const savepoint of branch?.gate.savepoints.open ?? []) savepoint.hasStart ||= savepoint.passage.task === task;
+  }
+}
+
 export function inside<R>(scope: Scope, work: () => R): R {
   return storage.run([scope, ...scopes()], work);
 }
