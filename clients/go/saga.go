@@ -69,6 +69,9 @@ func (s *Saga) Start(ctx context.Context, key string, input any) (*SagaHandle, e
 				return t.notLocal("the start of a saga")
 			}
 			t.starts = append(t.starts, start{h, encoded})
+			for _, shared := range t.branches {
+				shared.NoteStart(ctx)
+			}
 			return err
 		})
 	}

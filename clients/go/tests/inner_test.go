@@ -199,3 +199,26 @@ func TestAScriptWithItsOwnTransaction(t *testing.T) {
 	plain := plainShop(t)
 	plain.refuses(triumvir.ErrNotPrepared, "by itself", plain.ignoring("begin; "+newRow().insert(), "commit"))
 }
+
+func TestARollbackCannotTakeBackAStart(t *testing.T) {
+	eachDriver(t, func(t *testing.T, s *shop) {
+		start := func(ctx Context) error { return errorOf(s.Saga("inner").Start(ctx, newRow().text(), nil)) }
+		write := func(ctx Context, h Handle) error { return h.Exec(ctx, "insert into t values ("+newRow().text()+")") }
+		rolledBack := func(ctx Context, work func(Handle) error) error {
+			return s.orders.Inner(ctx, func(h Handle) error { return cmp.Or(work(h), errOutOfStock) })
+		}
+		both := func(ctx Context, _ *Transaction) error {
+			return rolledBack(ctx, func(h Handle) error { return cmp.Or(write(ctx, h), start(ctx)) })
+		}
+		s.refuses(errOutOfStock, "", both)
+		s.refuses(triumvir.ErrNotPrepared, "cannot take back", func(ctx Context, txn *Transaction) error {
+			both(ctx, txn)
+			return nil
+		})
+		s.commits(func(ctx Context, _ *Transaction) error {
+			rolledBack(ctx, func(h Handle) error { return cmp.Or(h.Exec(ctx, "select 1"), start(ctx)) })
+			rolledBack(ctx, func(h Handle) error { return write(ctx, h) })
+			return nil
+		})
+	})
+}

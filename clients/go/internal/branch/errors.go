@@ -38,6 +38,7 @@ const (
 		"the ROLLBACK or the change of the schema"
 	several  = "a text with several statements begins or ends a transaction or a savepoint. Send each by itself"
 	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
+	started  = "a rollback to a savepoint cannot take back the start of a saga. Start it after the inner transaction has ended"
 	lateLock = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
 		"data. Use read committed, or give Once to another database"
 	lateLevel = "SET TRANSACTION comes after the transaction has begun. For an isolation level, give the option " +

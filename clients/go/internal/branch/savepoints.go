@@ -6,8 +6,12 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 )
+
+// reading matches one statement that writes nothing, unless a function does.
+var reading = regexp.MustCompile(`(?i)^(\s|--.*\n|/\*[^*]*\*/)*(select|show|set)\b[^;]*;?\s*$`)
 
 // An origin is where a statement comes from.
 type origin struct {
@@ -48,9 +52,10 @@ type Point struct {
 	expiry   <-chan struct{} // if it is closed, database/sql rolls back in a goroutine, for which nobody can wait
 	settings []setting
 
-	isMixed      bool // whether others have used the branch since
-	isDone       bool // it stays in the server until all later ones are done, too
-	wasUnguarded bool
+	isMixed        bool // whether others have used the branch since
+	isDone         bool // it stays in the server until all later ones are done, too
+	wasUnguarded   bool
+	mayHaveWritten bool
 }
 
 func (p *Point) label() string { return fmt.Sprint("triumvir_", p.born) }
@@ -69,12 +74,28 @@ func (p *Point) covers(from origin) bool {
 	if p.kind == ofHandle {
 		return from.isVia(p)
 	}
-	for strand := from.strand; strand != p.strand; strand = strand.parent {
+	return p.coversStrand(from.strand) && (p.via == nil || from.isVia(p.via))
+}
+
+func (p *Point) coversStrand(strand *Strand) bool {
+	for ; strand != p.strand; strand = strand.parent {
 		if strand == nil || strand.born < p.born {
 			return false
 		}
 	}
-	return p.via == nil || from.isVia(p.via)
+	return true
+}
+
+// NoteStart notes that the caller has added the start of a saga to the transaction.
+func (s *Shared) NoteStart(ctx context.Context) { s.starts.Store(strandOf(ctx), ticks.Add(1)) }
+
+func (s *Shared) hasStartIn(point *Point) bool {
+	for strand, tick := range s.starts.Range {
+		if tick.(int64) > point.born && point.coversStrand(strand.(*Strand)) {
+			return true
+		}
+	}
+	return false
 }
 
 // Begin makes the savepoint for a library's transaction.
@@ -175,6 +196,12 @@ func (s *Shared) end(ctx context.Context, point *Point, keep bool) (err error) {
 func (s *Shared) rollBackTo(ctx context.Context, point *Point) error {
 	if point.isMixed {
 		return s.Fail(errors.Join(s.named(mixed), s.failure))
+	}
+	// Code that only reads often ends with a deferred Rollback.
+	if point.mayHaveWritten && s.hasStartIn(point) {
+		// This rollback and later ones report nothing, because pgx would put that in place of the application's error.
+		s.Fail(errors.Join(s.named(started), s.failure))
+		s.isSpoiled.Store(true)
 	}
 	if err := s.control(ctx, "ROLLBACK TO SAVEPOINT ", point); err != nil {
 		return err

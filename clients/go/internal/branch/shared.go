@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"triumvir.dev/triumvir/internal/sqltext"
@@ -25,6 +26,7 @@ type Shared struct {
 	isSpoiled atomic.Bool
 	isCutOff  atomic.Bool
 	nowait    atomic.Pointer[error] // the last error of a statement with NOWAIT
+	starts    sync.Map              // for each strand, the tick at which it has last started a saga
 
 	// Only the one who has filled busy uses these.
 	points  []*Point
@@ -104,6 +106,9 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, args []a
 		}
 		if err := s.lead(ctx, facts, s.points); err != nil {
 			return s.Fail(s.interrupted(ctx, err))
+		}
+		for _, point := range s.points {
+			point.mayHaveWritten = point.mayHaveWritten || !reading.MatchString(statement)
 		}
 		if plain := send; facts.MaySet {
 			send = func() error { return s.remember(ctx, from, statement, args, plain) }
