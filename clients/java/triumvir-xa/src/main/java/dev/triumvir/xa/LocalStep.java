@@ -7,6 +7,7 @@ import dev.triumvir.xa.internal.commit.Coordinator;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.jdbc.Markers;
 import dev.triumvir.xa.internal.jdbc.Markers.Marker;
+import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.saga.Run;
 import dev.triumvir.xa.internal.support.Log;
 import java.io.IOException;
@@ -120,7 +121,15 @@ final class LocalStep {
                 throw new IllegalStateException("the data source of a local step must join JTA transactions: give it"
                         + " one of the Spring Boot starter, or a JTA pool over the result of Triumvir.wrap");
             }
-            Marker marker = work.get();
+            Marker marker;
+            try {
+                marker = work.get();
+            } catch (RuntimeException | Error e) {
+                if (transaction.hasLeaked()) {
+                    throw new AttemptFailure.Thrown(new Failures.Leak().initCause(e));
+                }
+                throw e;
+            }
             transaction.endLocalStep(link -> table.insert(link, marker));
             committed.set(marker);
         });

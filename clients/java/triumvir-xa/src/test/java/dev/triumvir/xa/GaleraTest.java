@@ -112,6 +112,24 @@ class GaleraTest extends SagaScenario {
         assertThat(committed()).containsExactly("before");
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aCommitBeforeAnExceptionIsNeitherRetriedNorARefusal(boolean refuses) throws Exception {
+        Saga saga = work(declare()
+                .local("only", pool.source, attempt -> {
+                    insert("before");
+                    execute("call commits()");
+                    if (attempt.failures() == 0) {
+                        throw refuses ? new StepRefusedException("no road") : new IOException("no road");
+                    }
+                })
+                .timeout(LONG));
+        saga.start("1", null);
+
+        assertThat(awaitStuck(saga, "1").error().orElseThrow()).contains("without a marker");
+        assertThat(committed()).containsExactly("before");
+    }
+
     @Test
     void aDeadlockThatTheCodeHasCaughtCommitsNothingAndIsRetried() throws Exception {
         pool.update(store.insert("x"));

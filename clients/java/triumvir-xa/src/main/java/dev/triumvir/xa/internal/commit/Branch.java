@@ -1,6 +1,7 @@
 package dev.triumvir.xa.internal.commit;
 
 import dev.triumvir.xa.internal.link.BranchId;
+import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.Receipt;
 import dev.triumvir.xa.internal.support.Log;
 import dev.triumvir.xa.internal.support.Worker;
@@ -63,6 +64,15 @@ final class Branch {
 
     void checkIntact() throws SQLException {
         member.link.checkIntact();
+    }
+
+    boolean hasLeaked() {
+        try {
+            use(member.link::checkLeak);
+            return false;
+        } catch (Exception e) {
+            return e instanceof Failures.Leak;
+        }
     }
 
     void end() throws XAException {

@@ -173,6 +173,11 @@ public final class Transaction {
         this.marking = marking;
     }
 
+    /** Whether the failed code of a local step has ended its branch. Only a rollback may follow. */
+    public boolean hasLeaked() {
+        return branches.stream().anyMatch(Branch::hasLeaked);
+    }
+
     public boolean hasBranch() {
         return !branches.isEmpty();
     }

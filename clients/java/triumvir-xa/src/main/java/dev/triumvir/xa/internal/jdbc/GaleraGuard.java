@@ -89,6 +89,11 @@ final class GaleraGuard extends Guard {
     @Override
     void finish() throws SQLException {
         super.finish();
+        release();
+    }
+
+    /** Releases the savepoint, and throws if that is gone. */
+    void release() throws SQLException {
         try {
             if (isNeeded()) {
                 execute("RELEASE SAVEPOINT triumvir_guard");

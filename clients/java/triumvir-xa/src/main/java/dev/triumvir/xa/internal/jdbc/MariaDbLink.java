@@ -136,6 +136,11 @@ final class MariaDbLink extends SqlLink {
         return galera;
     }
 
+    @Override
+    public void checkLeak() throws SQLException {
+        galera.release();
+    }
+
     private boolean mayReconnect() throws SQLException {
         Call properties = driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getProperties");
         boolean mayReconnect = !ONE_HOST.matcher(String.valueOf(handle.getMetaData().getURL())).matches();

@@ -73,6 +73,9 @@ public interface Link {
     /** Throws if the branch has lost work, and the driver would not say so. */
     default void checkIntact() throws SQLException {}
 
+    /** After the code of a local step has failed. Throws {@link Failures.Leak} if that may have committed before. */
+    default void checkLeak() throws SQLException {}
+
     /** Prepares the branch. Returns false if it has only read, and is over. */
     default boolean prepare(BranchId branch) throws XAException, SQLException {
         return driver().prepare(branch) != XAResource.XA_RDONLY;
