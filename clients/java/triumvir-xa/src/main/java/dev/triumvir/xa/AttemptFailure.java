@@ -71,6 +71,10 @@ record AttemptFailure(Throwable caught) {
 
     /** The body of the abort. */
     Map<String, Object> report(Run run) {
+        // A cancel gives up a step after a fatal failure, and would leave this work without its compensation.
+        if (Failures.anyCause(caught, Failures.Leak.class::isInstance)) {
+            return Map.of("step", Map.of("stuck", reason()), "traceback", wellFormed(Log.trace(error())));
+        }
         if (run.heartbeats.isHandedBack() && !(error() instanceof LaterException)) {
             return Map.of("step", Map.of("later", run.heartbeats.handBack()));
         }
@@ -100,7 +104,7 @@ record AttemptFailure(Throwable caught) {
             Object step = run.hasLevel11() ? Map.of("took_effect", reason()) : Released.tookEffectStep(reason());
             return Map.of("step", step, "traceback", traceback);
         }
-        boolean isFatal = Failures.anyCause(caught, cause -> cause instanceof BadResult || cause instanceof Failures.Leak)
+        boolean isFatal = Failures.anyCause(caught, cause -> cause instanceof BadResult)
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));
         return Map.of("step", Map.of(isFatal ? "fatal" : "error", why), "traceback", traceback);
     }

@@ -128,6 +128,7 @@ class GaleraTest extends SagaScenario {
 
         assertThat(awaitStuck(saga, "1").error().orElseThrow()).contains("without a marker");
         assertThat(committed()).containsExactly("before");
+        assertThat(saga.cancel("1").state()).isEqualTo(SagaStatus.State.STUCK);
     }
 
     @Test
