@@ -109,6 +109,22 @@ async def test_a_call_whose_result_cannot_be_sent_has_taken_effect(flow):
 
 
 @using("psycopg-registered", worlds=["cluster"])
+async def test_a_compensation_that_chooses_has_not_taken_effect(flow):
+    async def charge(call):
+        call.go_to("missing")
+
+    async def refund(call):
+        call.end()
+
+    flow.add("charge", charge, "call", refund, pause=LONG)
+    async with flow.working():
+        await flow.until(saga := await flow.start(), lambda found: found.stuck)
+        await done(saga.cancel())
+        found = await flow.until(saga, lambda found: "a compensation cannot" in (found.stuck or ""))
+    assert not found.took_effect
+
+
+@using("psycopg-registered", worlds=["cluster"])
 async def test_a_signal_takes_no_room_from_a_local_step(flow):
     flow.saga.wait("go")
     flow.local("a", lambda step, stock: step.result_of("go"))

@@ -136,7 +136,7 @@ class Attempt:
                 self._check_room(text)
             chosen = self.choice.fields()
         except (TypeError, Malformed) as error:
-            self.state.step.note_wrong_result(error)
+            self.state.step.note_wrong_result(error, is_undo=self.claim["undo"])
             raise
         self.state.commit.report = f'{{"result":{text}{chosen}}}'
         self.marker = CHOSEN + self.state.commit.report if chosen else text

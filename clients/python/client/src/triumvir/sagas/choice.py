@@ -85,5 +85,5 @@ class Choice:
         except Exception as error:
             self._mistake = error
             if self._state.step.level >= VISIT_LEVEL:
-                self._state.step.note_wrong_result(error)
+                self._state.step.note_wrong_result(error, is_undo=self._is_undo)
             raise

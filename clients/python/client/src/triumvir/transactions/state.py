@@ -158,10 +158,10 @@ class SagaStep:
     took_effect: str | None = None
     """Why the result cannot be recorded, if the step has taken effect nevertheless."""
 
-    def note_wrong_result(self, error: Exception) -> None:
+    def note_wrong_result(self, error: Exception, *, is_undo: bool = False) -> None:
         """The result or the choice cannot be sent. Unlike a transaction, a call keeps the effect that it has had."""
         self.has_wrong_result = True
-        if self.is_call:
+        if self.is_call and not is_undo:
             self.took_effect = f"{type(error).__name__}: {error!s:.200}"
 
 
