@@ -120,6 +120,9 @@ pub fn advice(saga: &SagaView) -> &'static str {
         "undoing" if awaits_children(saga) => {
             "It waits until the children of this step are undone."
         }
+        _ if saga.other_plan && !saga.movable => {
+            "The running workers could lead it along a path that no release has, and their plan has no place for it. Start a worker of the saga's release."
+        }
         _ if saga.other_plan => {
             "The running workers could lead it along a path that no release has. Start a worker of the saga's release, or give it their plan with `triumvir saga move`."
         }
@@ -177,17 +180,17 @@ fn advice_if_stuck(saga: &SagaView) -> &'static str {
         _ if is_at_join(saga) => {
             "Look at the child with `triumvir saga show`. To go on without it, skip the join with the list of results as `--result`."
         }
-        _ if saga.took_effect && saga.other_plan => {
-            "Its work is there, but nothing that it has chosen has happened. If it may go on as the running release would, move it, and then retry it. Otherwise skip it as done, and name the step that follows."
+        _ if saga.took_effect && saga.movable => {
+            "Its work may be there, but nothing that it has chosen has happened. If it may go on as the running release would, move it, and then retry it. Otherwise skip it as done, and name the step that follows."
         }
         _ if saga.took_effect && !may_cancel(saga) => {
-            "Its work is there, but the cluster has not taken its result. Skip it as done, with a result that fits."
+            "Its work may be there, but the cluster has not taken its result. If it is, skip it as done, with a result that fits. A call can have failed before its work: repair its code then, and retry it."
         }
         _ if saga.took_effect && current(saga).is_some_and(|step| !step.undo) => {
-            "Its work is there, and it has no compensation, so a cancel undoes only the steps before it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
+            "Its work may be there, and it has no compensation, so a cancel undoes only the steps before it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
         }
         _ if saga.took_effect => {
-            "Its work is there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
+            "Its work may be there, but nothing that it has chosen has happened. A cancel compensates it. A skip goes on without its timer and children. A retry helps only a call whose code you have repaired."
         }
         _ if saga.undo && !is_at_call(saga) => {
             "Look at your data, and repair the cause. Then retry the compensation. Skip it only if the step's work is undone."
@@ -281,6 +284,12 @@ fn has_begun(saga: &SagaView) -> bool {
 #[doc(hidden)]
 pub fn may_give_up(saga: &SagaView) -> bool {
     saga.cancel == Some("accepted") && is_at_call(saga) && may_refuse(saga)
+}
+
+/// Whether a skip must name the step that follows, because the next one of the list may belong to another branch.
+#[doc(hidden)]
+pub fn must_choose(saga: &SagaView) -> bool {
+    saga.chooses || saga.other_plan || saga.unserved
 }
 
 /// The step after the current one in the saga's list.

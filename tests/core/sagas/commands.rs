@@ -358,3 +358,22 @@ async fn restored_sagas_are_counted_and_retried() -> anyhow::Result<()> {
     ensure!(metrics.value("triumvir_sagas_unclaimed_seconds", &[("kind", "trip")]) > Some(0.0));
     Ok(())
 }
+
+/// Proves: a cancel of jobs whose only call keeps failing says that they stay open, and names a command that ends them.
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_jobs_can_be_ended_together() -> anyhow::Result<()> {
+    let (system, orders) = super::deploys::start(Setup::clear_text().one_replica()).await?;
+    let plan = [json!({"name": "mail", "kind": "call", "timeout_millis": PATIENT})];
+    orders.start("1").await?;
+    let mail = orders.claim(&plan, "mail").await?;
+    orders.abort(&mail, json!({"error": "down"})).await?;
+    let said = shell(&system, 0, "triumvir saga cancel --open --kind order --yes").await?;
+    ensure!(
+        said.contains("1 uncertain") && said.contains("skip --as refused"),
+        "{said}"
+    );
+    let skip =
+        "triumvir saga skip --open --kind order --step mail --as refused --because down --yes";
+    shell(&system, 0, skip).await?;
+    orders.wait_for("1", "state", "undone").await.map(drop)
+}

@@ -206,3 +206,80 @@ async fn a_service_that_is_behind_changes_no_path() -> anyhow::Result<()> {
     ensure!(orders.ask(&stale).await?["id"].is_null());
     Ok(())
 }
+
+/// Proves: with `sagas_pinned`, a saga misses no decision that has gone to an earlier step, whether the list or only the version
+/// has changed. It goes on with its own release, or after a move.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pinned_saga_is_not_taken_over() -> anyhow::Result<()> {
+    let old = release(1, "open check ship");
+    let case = async |new: Value| {
+        let setup = Setup::clear_text()
+            .one_replica()
+            .replicas_with(&["--sagas-pinned"]);
+        let (_system, orders) = start(setup).await?;
+        let mut attempts = Vec::new();
+        for key in ["moved", "kept"] {
+            orders.start(key).await?;
+            attempts.push(orders.claim_as(&old, "open").await?);
+        }
+        for attempt in attempts {
+            orders.commit(&attempt, json!([])).await?;
+        }
+        orders.start("held").await?;
+        orders.claim_as(&new, "open").await?;
+        orders.wait_for("moved", "movable", true).await?;
+        ensure!(orders.ask(&new).await?["id"].is_null());
+
+        ensure!(
+            orders
+                .post("moved/move", json!({"because": "it is checked"}))
+                .await?
+                == 200
+        );
+        for (key, release) in [("moved", &new), ("kept", &old)] {
+            run(&orders, release, "check ship").await?;
+            ensure!(orders.get(key).await?["state"] == "done");
+        }
+        Ok(())
+    };
+    let (longer, same) = (
+        release(2, "open screen check ship"),
+        release(2, "open check ship"),
+    );
+    tokio::try_join!(case(longer), case(same)).map(drop)
+}
+
+/// Proves: `saga show` offers no move that would be refused.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saga_among_reordered_steps_is_not_movable() -> anyhow::Result<()> {
+    let (system, orders) = start(Setup::clear_text().one_replica()).await?;
+    orders.start("1").await?;
+    run(&orders, &release(1, "open charge pack ship"), "open").await?;
+    orders.start("held").await?;
+    orders
+        .claim_as(&release(2, "open pack charge ship"), "open")
+        .await?;
+    orders.wait_for("1", "other_plan", true).await?;
+    let said = system
+        .run(&["saga", "show", "order/1", "--output", "table"])
+        .await?
+        .stdout;
+    ensure!(
+        said.contains("Start a worker") && !said.contains("saga move"),
+        "{said}"
+    );
+    ensure!(orders.post("1/move", json!({"because": "why not"})).await? == 409);
+    Ok(())
+}
+
+/// Proves: a job goes on after a canary that has renamed its only function is withdrawn.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_job_does_not_stop() -> anyhow::Result<()> {
+    let (_system, orders) = start(Setup::clear_text().one_replica()).await?;
+    for (key, version, step) in [("1", 1, "send"), ("2", 2, "deliver"), ("3", 1, "send")] {
+        orders.start(key).await?;
+        run(&orders, &release(version, step), step).await?;
+        ensure!(orders.get(key).await?["state"] == "done");
+    }
+    Ok(())
+}

@@ -133,11 +133,11 @@ fn skip(saga: &SagaView, step: &str) -> (Card, Form) {
     (card.says("Look at your data first.", rest), form)
 }
 
-/// The first entry is the default. A step that chooses has none.
+/// The first entry is the default. A step that may choose has none.
 fn follows(saga: &SagaView) -> Vec<(String, String)> {
     let first = match say::next_step(saga) {
         _ if saga.undo => return Vec::new(),
-        _ if saga.chooses => (UNCHOSEN, "choose, as its code does".to_owned()),
+        _ if say::must_choose(saga) => (UNCHOSEN, "choose, as its code does".to_owned()),
         Some(next) => ("", format!("{next}, the next of the list")),
         None => ("", "nothing, as it is the last of the list".to_owned()),
     };

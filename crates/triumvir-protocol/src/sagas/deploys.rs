@@ -101,6 +101,11 @@ impl Saga {
             && !rules.foreign_choice_followed()
     }
 
+    /// Whether an operator's move would be accepted now.
+    pub fn is_movable(&self, rules: Rules, declared: &Declared) -> bool {
+        self.clone().move_on(rules, declared).is_ok()
+    }
+
     /// An operator lets it go on in the plan that new sagas get, whatever steps that has before the current one.
     pub(crate) fn move_on(&mut self, rules: Rules, declared: &Declared) -> Result<(), Refusal> {
         if self.ended.is_some() {
@@ -123,7 +128,14 @@ impl Saga {
             return Err(Refusal::NoPlace);
         }
         let front = self.steps().len().saturating_sub(new.steps.len());
-        if (front == 0 || !self.pinned) && are_named_alike(&self.steps()[front..], &new.steps) {
+        let has_version = self
+            .plan
+            .as_ref()
+            .is_some_and(|own| own.version == new.version);
+        if has_version
+            && (front == 0 || !self.pinned)
+            && are_named_alike(&self.steps()[front..], &new.steps)
+        {
             return Ok(());
         }
         if self.attempt.is_some() {

@@ -145,6 +145,11 @@ impl Place {
         (is_plain && knows_past && has_same_next).then_some(Fit::Plain)
     }
 
+    /// Whether the saga can wait for its own release. One that is undone chooses nothing, and some lists are of no release.
+    pub fn can_be_pinned(&self) -> bool {
+        self.pinned && !self.turns
+    }
+
     /// Whether the two lists differ only in what other services have changed.
     fn differs_elsewhere(&self, declared: &Declared, worker: &Plan, theirs: &[&Step]) -> bool {
         let is_behind = worker.version < self.plan.version;

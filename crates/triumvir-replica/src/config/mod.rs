@@ -100,6 +100,9 @@ pub struct Config {
     pub owed_max: usize,
     /// The maximum number of sagas that have not ended.
     pub sagas_max: usize,
+    /// Whether a saga waits for a worker of its own release, even if another one could serve it.
+    #[doc(hidden)]
+    pub sagas_pinned: bool,
     /// The maximum number of participants of one transaction, up to 64.
     pub participants_max: usize,
     /// The maximum size of one participant's payload, in bytes.
@@ -194,6 +197,7 @@ impl Default for Config {
             open_max: 100_000,
             owed_max: 100_000,
             sagas_max: 100_000,
+            sagas_pinned: false,
             participants_max: limits::PARTICIPANTS_MAX,
             payload_max_bytes: limits::PAYLOAD_BYTES_MAX,
             request_max_bytes: limits::REQUEST_BYTES_MAX,

@@ -40,6 +40,7 @@ pub struct SagaView {
     pub other_plan: bool,
     pub throttled: bool,
     pub chooses: bool,
+    pub movable: bool,
     /// `None` in a list, and for a saga that ended long ago.
     #[serde(flatten)]
     pub details: Option<SagaDetails>,
@@ -278,6 +279,7 @@ impl From<v1::SagaDescription> for SagaView {
             other_plan: wire.other_plan,
             throttled: wire.throttled,
             chooses: wire.chooses,
+            movable: wire.movable,
             details,
         }
     }

@@ -49,7 +49,7 @@ impl Cancels {
             ),
             (
                 self.uncertain,
-                "uncertain: a step has begun that may make the cancel too late",
+                "uncertain: a step has begun that may make the cancel too late; for a call that keeps failing and has had no effect, use `triumvir saga skip --as refused`",
             ),
             (
                 self.stuck,

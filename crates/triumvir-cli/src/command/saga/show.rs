@@ -98,15 +98,16 @@ type Hint = (String, String);
 /// A command that could lose a compensation has its condition in its label.
 fn commands(saga: &SagaView) -> Vec<Hint> {
     let cancel = |label| sagas::may_cancel(saga).then(|| command(saga, label, "cancel", ""));
+    let to_move = || {
+        saga.movable
+            .then(|| command(saga, IF_SAME_WORK, "move", " --because 'TEXT'"))
+    };
     let mut all = Vec::new();
     match sagas::state(saga) {
         "stuck" if saga.step.is_none() => all.push(command(saga, "to go on", "retry", "")),
         "stuck" => {
-            all.extend(
-                saga.other_plan
-                    .then(|| command(saga, IF_SAME_WORK, "move", " --because 'TEXT'")),
-            );
-            let label = if saga.other_plan && saga.took_effect {
+            all.extend(to_move());
+            let label = if saga.movable && saga.took_effect {
                 "after the move"
             } else {
                 "to run it"
@@ -124,7 +125,7 @@ fn commands(saga: &SagaView) -> Vec<Hint> {
                 "to compare the plans:".to_owned(),
                 format!("triumvir saga plans --kind {kind}"),
             ));
-            all.push(command(saga, IF_SAME_WORK, "move", " --because 'TEXT'"));
+            all.extend(to_move());
         }
         _ if saga.unserved && saga.undo => {
             all.push(skip(saga, "if you have undone it by hand", "done"));
@@ -164,7 +165,7 @@ fn skips_as_done(saga: &SagaView, lead: &str) -> Vec<Hint> {
     let hint = |then: &str, end| skip(saga, &format!("{lead}{then}"), end);
     match sagas::next_step(saga) {
         _ if saga.undo => vec![hint("", "done")],
-        _ if saga.chooses || saga.other_plan || saga.unserved => vec![
+        _ if sagas::must_choose(saga) => vec![
             hint(", and STEP follows", "done --go-to STEP"),
             hint(", and no step follows", "done --last"),
         ],

@@ -90,11 +90,14 @@ pub(super) fn fit(cx: &Context<'_>, kind: &str, plan: &Plan, need: &Need) -> Opt
     let sagas = cx.decisions.sagas();
     match need.place.as_ref().filter(|_| cx.rules.deploys) {
         _ if !has_code(plan, need) => None,
-        Some(place) => place.fit(
-            cx.rules,
-            (sagas.declared_for(kind), sagas.trails_for(kind)),
-            plan,
-        ),
+        Some(place) => {
+            let known = (sagas.declared_for(kind), sagas.trails_for(kind));
+            // Services are deployed one by one, so their sagas have no single release to wait for.
+            let is_pinned = cx.config.sagas_pinned && place.can_be_pinned() && !plan.is_shared();
+            place
+                .fit(cx.rules, known, plan)
+                .filter(|fit| !is_pinned || *fit == Fit::Same)
+        }
         None => Some(Fit::Same),
     }
 }

@@ -115,5 +115,7 @@ pub(super) fn explained(
         description.throttled =
             !description.unserved && plans.throttled.contains(&(kind, need.task));
     }
+    let declared = cx.decisions.sagas().declared_for(name.kind());
+    description.movable = description.other_plan && saga.is_movable(cx.rules, declared);
     description
 }
