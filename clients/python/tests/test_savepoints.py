@@ -1,6 +1,7 @@
 """What the rollback of a savepoint does to starts, signals, parts and hooks."""
 
 import asyncio
+import uuid
 from contextlib import suppress
 
 import project  # noqa: F401
@@ -21,12 +22,14 @@ from triumvir.django import settings
 
 # ruff: noqa: F811
 
-pytestmark = pytest.mark.usefixtures("shop", "triumvir_server")
+pytestmark = pytest.mark.usefixtures("shop", "triumvir_cluster")
+KINDS = {}
 
 
-@pytest.fixture
-def triumvir_server_participants(triumvir_participants):
-    return triumvir_participants
+@pytest.fixture(autouse=True)
+def own_kinds():
+    """All tests share one cluster."""
+    KINDS.update({kind: f"{kind}-{uuid.uuid4().hex[:8]}" for kind in ("order", "cart", "sender")})
 
 
 @pytest.fixture
@@ -35,7 +38,7 @@ def client(engines):
 
 
 def started(kind="order"):
-    return sorted(int(one.name.partition("/")[2]) for one in Triumvir().saga(kind).find())
+    return sorted(int(one.name.partition("/")[2]) for one in Triumvir().saga(KINDS[kind]).find())
 
 
 def add_row(transaction, number):
@@ -49,8 +52,8 @@ def rows(shop):
 @pytest.mark.parametrize("form", ["session", "connection", "bound", "passed", "psycopg"])
 def test_a_savepoint_takes_back_what_was_added_in_it(shop, engines, form):
     def add(number):
-        client.saga("order").start(number)
-        client.saga("cart").signal_or_start(number, "add", transaction=transaction)
+        client.saga(KINDS["order"]).start(number)
+        client.saga(KINDS["cart"]).signal_or_start(number, "add", transaction=transaction)
         add_row(transaction, number)
         transaction.on_commit(lambda: called.append(number))
 
@@ -81,7 +84,7 @@ def test_a_rollback_of_changes_from_before_a_start_fails(client, engines, change
             session.add(Order(number=1, item=None if change == "failing" else "book"))
             if change == "flushed":
                 session.flush()
-            client.saga("order").start(1)
+            client.saga(KINDS["order"]).start(1)
             if change == "failing":
                 with pytest.raises(IntegrityError):
                     session.commit()
@@ -97,10 +100,10 @@ def test_a_start_after_a_commit_stays(shop, client, has_listener):
         session.add(row := Order(number=1, item="book"))
         session.commit()
         session.execute(text("set local lock_timeout = 0"))
-        client.saga("order").start(row.number)
+        client.saga(KINDS["order"]).start(row.number)
         session.add(Order(number=2, item="book"))
         session.begin_nested()
-        client.saga("order").start(2)
+        client.saga(KINDS["order"]).start(2)
         session.rollback()
     assert started() == shop.orders() == [1]
 
@@ -109,7 +112,7 @@ def test_a_conflict_is_retried_after_a_rollback(shop, client):
     def work(transaction):
         with transaction.at("orders") as session:
             session.add(Order(number=1, item="book"))
-            client.saga("order").start(1)
+            client.saga(KINDS["order"]).start(1)
             try:
                 session.execute(text(statements.pop()))
             except Exception:
@@ -124,12 +127,12 @@ def test_a_conflict_is_retried_after_a_rollback(shop, client):
 def test_a_session_that_has_only_read_keeps_the_start(client, engines):
     with client.begin() as transaction, transaction.at("orders") as session:
         session.get(Order, 1)
-        client.saga("order").start(1)
+        client.saga(KINDS["order"]).start(1)
         session.rollback()
     with Triumvir(databases=engines).begin() as transaction, transaction.at("orders") as connection:
         with Session(connection, join_transaction_mode="create_savepoint") as session:
             session.get(Order, 2)
-            client.saga("order").start(2)
+            client.saga(KINDS["order"]).start(2)
     assert started() == [1, 2]
 
 
@@ -138,7 +141,7 @@ def test_a_savepoint_around_a_block_at_another_database_fails(shop, client):
         with transaction.at("stock") as stock, stock.begin_nested() as savepoint:
             with transaction.at("orders") as orders:
                 orders.add(Order(number=1, item="book"))
-            client.saga("order").start(1)
+            client.saga(KINDS["order"]).start(1)
             savepoint.rollback()
     assert started() == shop.orders() == []
 
@@ -146,14 +149,14 @@ def test_a_savepoint_around_a_block_at_another_database_fails(shop, client):
 def test_a_savepoint_around_a_start_in_a_new_thread_fails(client):
     with pytest.raises(NotPrepared, match="another thread"), client.begin() as transaction:
         with transaction.at("orders") as session, session.begin_nested() as savepoint:
-            asyncio.run(asyncio.to_thread(client.saga("order").start, 1, transaction=transaction))
+            asyncio.run(asyncio.to_thread(client.saga(KINDS["order"]).start, 1, transaction=transaction))
             savepoint.rollback()
 
 
 def test_a_block_with_a_savepoint_fails_its_transaction(client):
     with pytest.raises(NotPrepared, match="cannot take back"), client.begin() as transaction:
         with suppress(LookupError), transaction.at("orders", savepoint=True):
-            client.saga("order").start(1)
+            client.saga(KINDS["order"]).start(1)
             raise LookupError
 
 
@@ -161,7 +164,7 @@ def test_the_additions_of_another_task_stay(shop):
     async def main():
         async def add(number):
             await is_open.wait()
-            await client.saga("order").start(number, transaction=transaction)
+            await client.saga(KINDS["order"]).start(number, transaction=transaction)
             add_row(transaction, number)
 
         engine, is_open = create_async_engine("postgresql+asyncpg:///orders"), asyncio.Event()
@@ -179,8 +182,8 @@ def test_the_additions_of_another_task_stay(shop):
     assert started() == rows(shop) == [1]
 
 
-def test_a_step_does_not_commit_a_signal_that_it_has_rolled_back(client, triumvir_server):
-    sender, waiting = client.saga("sender"), client.saga("order")
+def test_a_step_does_not_commit_a_signal_that_it_has_rolled_back(client):
+    sender, waiting = client.saga(KINDS["sender"]), client.saga(KINDS["order"])
     waiting.wait("go")
 
     @sender.step(attempts=1, timeout=LONG)
@@ -190,7 +193,8 @@ def test_a_step_does_not_commit_a_signal_that_it_has_rolled_back(client, triumvi
             savepoint.rollback()
 
     receiver, saga = waiting.start(1), sender.start(1)
-    triumvir_server.advance(0, waiting, sender)
+    with waiting.working(), sender.working():
+        saga.wait(LONG)
     assert "cannot take back" in saga.describe().cause
     assert not receiver.describe().signals
 
@@ -203,11 +207,11 @@ def test_a_start_in_djangos_own_atomic_warns_once(caplog, monkeypatch):
     monkeypatch.setattr(type(own), "_has_warned", False, raising=False)
     blocks = Case._enter_atomics()
     try:
-        own.saga("order").start(1)
+        own.saga(KINDS["order"]).start(1)
         assert "triumvir.django.atomic" not in caplog.text
         with atomic("orders"):
-            own.saga("order").start(2)
-            own.saga("order").start(3)
+            own.saga(KINDS["order"]).start(2)
+            own.saga(KINDS["order"]).start(3)
             assert started() == [1, 2, 3]
     finally:
         Case._rollback_atomics(blocks)

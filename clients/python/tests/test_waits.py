@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 import tempfile
 import threading
@@ -51,7 +52,7 @@ def pooler(triumvir_cluster, monkeypatch):
         user = ["--user=nobody"] * (os.getuid() == 0)
         with subprocess.Popen(["/usr/sbin/pgbouncer", "--quiet", *user, settings]) as process:
             try:
-                assert servers.until(Path(directory, ".s.PGSQL.6432").exists)
+                assert servers.until(lambda: is_listening(f"{directory}/.s.PGSQL.6432"))
                 monkeypatch.setenv("PGHOST", directory)
                 monkeypatch.setenv("PGPORT", "6432")
                 monkeypatch.setattr("triumvir.sql.opening.FURTHER_TIMEOUT", 1)
@@ -59,6 +60,11 @@ def pooler(triumvir_cluster, monkeypatch):
                 yield
             finally:
                 process.kill()
+
+
+def is_listening(path):
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(path) == 0
 
 
 def in_both_orders(stack, callers, holders, statement):
