@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use metrics::gauge;
 use tokio::time::timeout;
@@ -106,7 +106,9 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut before = BTreeSet::new();
     while let Some(status) = status(&shared).await {
         let hosted = shared.config.hosting.now().copies;
-        shared.survey().note_copies(&hosted, &status);
+        shared
+            .survey()
+            .note_copies(&hosted, &status, Instant::now());
         let counts = |one: &&v1::Finding| is_measured(one, &status);
         let now: BTreeSet<Labels> = status.findings.iter().filter(counts).map(labels).collect();
         let room = SERIES_MAX.saturating_sub(series.len());

@@ -7,6 +7,8 @@ use triumvir_wire::v1;
 
 /// Each voter is asked every two seconds, and has as long to answer.
 const RECENT: Duration = Duration::from_secs(5);
+/// While copies take over from a replica that restarts, none of them may work. That must not look like an outage.
+const TAKEOVER: Duration = Duration::from_secs(10);
 
 /// All of it begins empty at the start of the process.
 #[derive(Debug, Default)]
@@ -21,6 +23,8 @@ pub(crate) struct Survey {
     pub(crate) working_elsewhere: BTreeSet<String>,
     /// Those whose copy need not work: they are drained, or wait for an adapter with a data directory.
     pub(crate) resting: BTreeSet<String>,
+    /// When each copy in this process last worked.
+    worked: BTreeMap<String, Instant>,
     answers: BTreeMap<u64, (Instant, v1::IdentifyResponse)>,
 }
 
@@ -36,11 +40,17 @@ impl Survey {
         (at.elapsed() < RECENT).then_some(answer)
     }
 
+    /// The participants whose copy in this process works, or did so until a takeover.
+    pub(crate) fn lately_working(&self) -> Vec<String> {
+        self.worked.keys().cloned().collect()
+    }
+
     /// Notes what `status` says about the `hosted` copies, which are addresses by participant.
     pub(crate) fn note_copies(
         &mut self,
         hosted: &BTreeMap<String, String>,
         status: &v1::StatusResponse,
+        now: Instant,
     ) {
         self.working.clear();
         self.working_elsewhere.clear();
@@ -66,5 +76,33 @@ impl Survey {
                 self.resting.insert(copies.name.clone());
             }
         }
+        self.worked.retain(|_, at| now - *at < TAKEOVER);
+        let working = self.working.iter().map(|name| (name.clone(), now));
+        self.worked.extend(working);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_takeover_is_no_outage() {
+        let hosted = [("orders".to_owned(), "a:1".to_owned())].into();
+        let (mut survey, mut status) = (Survey::default(), v1::StatusResponse::default());
+        status.copies.push(v1::ParticipantCopies {
+            name: "orders".to_owned(),
+            standbys: vec!["a:1".to_owned()],
+            ..v1::ParticipantCopies::default()
+        });
+        let now = Instant::now();
+        survey.note_copies(&hosted, &status, now);
+        // It has the lock, and has not registered yet.
+        status.copies[0].holder = status.copies[0].standbys.pop();
+        survey.note_copies(&hosted, &status, now + TAKEOVER / 2);
+        assert!(survey.working.is_empty());
+        assert_eq!(survey.lately_working(), ["orders"]);
+        survey.note_copies(&hosted, &status, now + TAKEOVER);
+        assert!(survey.lately_working().is_empty());
     }
 }

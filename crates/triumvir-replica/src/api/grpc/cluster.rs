@@ -76,7 +76,7 @@ impl ClusterService {
 
 /// What only members learn: the participants whose copy works here, and the digests of the settings.
 fn hosted(shared: &Shared) -> (Vec<String>, Vec<v1::SettingDigest>) {
-    let working = shared.survey().working.iter().cloned().collect();
+    let working = shared.survey().lately_working();
     let settings = shared.config.hosting.now().settings.into_iter();
     let settings = settings.map(|(key, digest)| v1::SettingDigest { key, digest });
     (working, settings.collect())
