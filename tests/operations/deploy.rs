@@ -379,3 +379,18 @@ async fn sampled_commits_are_traced() -> anyhow::Result<()> {
     let (span, txn) = printed.trim().split_once(' ').context(printed.clone())?;
     check_trace(&collector, span, txn).await
 }
+
+/// Proves: systemd starts a process again that a reload has ended before it could handle SIGHUP.
+#[test]
+fn each_unit_survives_an_early_reload() -> anyhow::Result<()> {
+    let mut reloaded = 0;
+    for unit in std::fs::read_dir(path("deploy/systemd"))? {
+        let text = std::fs::read_to_string(unit?.path())?;
+        if text.contains("\nExecReload=") {
+            ensure!(text.contains("\nRestartForceExitStatus=SIGHUP\n"), "{text}");
+            reloaded += 1;
+        }
+    }
+    ensure!(reloaded > 0);
+    Ok(())
+}
