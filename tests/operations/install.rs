@@ -39,6 +39,20 @@ fn soak_changes_are_rolled_out() -> anyhow::Result<()> {
     on_hosts("rollouts")
 }
 
+/// Proves: the manual's loop restarts each replica with the new package. While one is down, no other is restarted unasked.
+#[test]
+fn soak_an_upgrade_keeps_the_majority() -> anyhow::Result<()> {
+    on_hosts("upgrade")
+}
+
+/// Proves: a rollout stops at a wrong or missing database, a misspelt destination, a receiver's wrong port and a refused
+/// reload. It goes on while a receiver is down and while a password is rotated, and remembers a restart that is left to
+/// the operator.
+#[test]
+fn soak_a_rollout_tells_a_slip_from_an_outage() -> anyhow::Result<()> {
+    on_hosts("slips")
+}
+
 /// Proves: `install` refuses wrong directories and changes nothing then, finishes after an interruption, and says what to
 /// run without systemd.
 #[test]

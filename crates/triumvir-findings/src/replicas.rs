@@ -202,6 +202,10 @@ fn problem(status: &StatusResponse, problem: &ReplicaProblem) -> Finding {
             "cannot put its changed file into effect. Its next start may fail",
             "run `triumvir check` on its machine, and correct the file",
         ),
+        "needs-restart" => (
+            "has changes in its file that it cannot reload",
+            "restart it while all other replicas are ready",
+        ),
         _ => ("has a problem", "read its log"),
     };
     warning(

@@ -159,7 +159,12 @@ impl ReplicatedLog {
     ///
     /// When this replica has stopped.
     pub async fn is_pristine(&self) -> Result<bool, Stopped> {
-        Ok(!self.raft.is_initialized().await.map_err(stopped)?)
+        // Raft logs an error if the caller is gone before the answer, so a task asks.
+        let raft = self.raft.clone();
+        let asked = tokio::spawn(async move { raft.is_initialized().await }).await;
+        Ok(!asked
+            .unwrap_or(Err(openraft::errors::Fatal::Stopped))
+            .map_err(stopped)?)
     }
 
     /// Forms a cluster of `members`, which must include this replica. Call it on one pristine

@@ -44,16 +44,7 @@ impl Endpoint {
         if secret.is_none() && !is_local(host) {
             return Err(StartError::Unsigned);
         }
-        let connector = HttpsConnectorBuilder::new();
-        let connector = match uri.scheme_str() {
-            Some("https") => connector
-                .with_provider_and_native_roots(provider())
-                .map_err(StartError::Authorities)?,
-            // Without encryption, no authority is needed.
-            Some("http") => connector.with_tls_config(no_authorities()),
-            _ => return Err(wrong()),
-        };
-        let connector = connector.https_or_http().enable_http1().build();
+        let connector = connector(&uri)?;
         Ok(Self {
             http: Client::builder(TokioExecutor::new()).build(connector.clone()),
             connector,
@@ -67,6 +58,22 @@ impl Endpoint {
     pub(crate) async fn check_connection(&self) -> Result<(), String> {
         let opened = self.connector.clone().oneshot(self.uri.clone()).await;
         opened.map(drop).map_err(|error| explain(&*error))
+    }
+
+    /// Opens a connection to `url` in the same way.
+    ///
+    /// # Errors
+    ///
+    /// Why that fails, for people.
+    #[doc(hidden)]
+    pub async fn reach(url: &str) -> Result<(), String> {
+        let uri: Uri = url.parse().map_err(|error| explain(&error))?;
+        let connector = connector(&uri).map_err(|error| explain(&error))?;
+        connector
+            .oneshot(uri)
+            .await
+            .map(drop)
+            .map_err(|error| explain(&*error))
     }
 
     /// Posts `body` once. `id` is plain text, and the same for every repetition.
@@ -86,6 +93,19 @@ impl Endpoint {
         request.headers_mut().extend(headers);
         self.http.request(request)
     }
+}
+
+fn connector(uri: &Uri) -> Result<HttpsConnector<HttpConnector>, StartError> {
+    let connector = HttpsConnectorBuilder::new();
+    let connector = match uri.scheme_str() {
+        Some("https") => connector
+            .with_provider_and_native_roots(provider())
+            .map_err(StartError::Authorities)?,
+        // Without encryption, no authority is needed.
+        Some("http") => connector.with_tls_config(no_authorities()),
+        _ => return Err(wrong_url(&uri.to_string())),
+    };
+    Ok(connector.https_or_http().enable_http1().build())
 }
 
 pub(crate) fn is_local(host: &str) -> bool {

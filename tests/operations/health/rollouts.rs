@@ -156,6 +156,7 @@ async fn files_that_differ_are_a_finding() -> anyhow::Result<()> {
     let files = use_files(&mut system, SAME).await?;
     for (text, kind, words) in [
         ("slow = '2s'\n", "replica-settings-differ", "differ: slow"),
+        ("slow = '2s'\n", "replica-needs-restart", "changed: slow"),
         (
             "[database.new]\nurl = 'postgres://app:sesame@",
             "replica-not-reloaded",

@@ -97,6 +97,7 @@ def pack(program, file):
     shutil.copytree(deploy / "systemd", tree / "lib/systemd/system")
     (tree / "etc/triumvir/tls").mkdir(parents=True)
     shutil.copy(deploy / "participant.toml", tree / "etc/triumvir")
+    shutil.copy(ROOT / "crates/triumvir-cli/src/command/setup/install/template.toml", tree / "etc/triumvir/server.toml")
     run("install", "-D", program, tree / "usr/bin/triumvir")
     control, architecture = tree / "DEBIAN/control", run("dpkg", "--print-architecture")
     control.write_text(control.read_text().replace("VERSION", "0.1.0").replace("ARCHITECTURE", architecture))

@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import sys
 import textwrap
 import threading
@@ -27,8 +28,12 @@ def script(page, heading):
     return "".join(blocks(page, heading)).replace("|| break", "|| exit")
 
 
+def for_one(commands):
+    return re.sub(r"[, ]tv[23]\.example\.com", "", commands)
+
+
 INSTALL = script("install.md", "Install the replicas")
-INSTALL_ONE = re.sub(r"[, ]tv[23]\.example\.com", "", INSTALL)
+INSTALL_ONE = for_one(INSTALL)
 ROLL_OUT = script("install.md", "Change the settings")
 
 
@@ -197,11 +202,87 @@ def rollouts(desk):
 
     hosts.pg_ctl("stop")
     edit(desk, 'log_format = "json"')
-    assert "--ignore-check" in desk(ROLL_OUT, status=2)
-    assert desk(ROLL_OUT.replace("--replace", "--replace --ignore-check")).count("restarted, and is ready") == 3
+    assert "--tolerate" in desk(ROLL_OUT, status=2)
+    tolerant = ROLL_OUT.replace("--replace", "--replace --tolerate orders,stock")
+    assert desk(tolerant).count("restarted, and is ready") == 3
     hosts.pg_ctl("start")
     commit(desk, 4)
     audit(4)
+
+
+def upgrade(desk):
+    tv1, tv2, tv3 = everyone = machines()
+    desk(INSTALL)
+    loop, pids = script("upgrade.md", "Upgrade a running cluster"), [host.pid() for host in everyone]
+    tv3("systemctl stop triumvir")
+    assert "while tv3.example.com:7401 is not ready" in desk(loop, status=2)
+    assert [tv1.pid(), tv2.pid()] == pids[:2]
+    commit(desk, 2)
+    tv3("triumvir install tv3.example.com")
+    assert desk(loop).count("restarted, and is ready") == 3
+    assert "had these files already" in tv1("triumvir install tv1.example.com")
+
+    tv3("systemctl stop triumvir")
+    before = tv1.digest()
+    edit(desk, 'log_format = "text"')
+    assert "--ignore-majority" in desk(ROLL_OUT, status=2)
+    assert tv1.digest() == before
+    assert "restarted, and is ready" in tv1("triumvir install --replace --ignore-majority tv1.example.com")
+    commit(desk, 3)
+    audit(3)
+
+
+def slips(desk):
+    hosts.start_servers()
+    tv1, secrets = Host(MACHINES[0]), desk.home / "production/settings/secrets"
+    roll_out, settings = for_one(ROLL_OUT), desk.home / SETTINGS
+    desk(INSTALL_ONE)
+    sql("orders", desk("triumvir outbox table postgres"))
+
+    def refused(file, text, words, flags=""):
+        installed, former = tv1.digest(), file.read_text()
+        file.write_text(text)
+        printed = desk(roll_out.replace("--replace", f"--replace {flags}"), status=2)
+        assert words in printed, printed
+        assert tv1.digest() == installed
+        file.write_text(former)
+
+    stock, first = secrets / "stock.url", settings.read_text()
+    misplaced = stock.read_text().replace("/stock", "/orders")
+    refused(stock, misplaced, "stock works in another database", "--tolerate stock")
+    refused(settings, re.sub(r"\[database.stock\][^[]*", "", first), "participant drain stock")
+    refused(settings, first + '[outbox]\norders = ["evnets"]\n', "destination evnets")
+
+    (secrets / "hooks").write_text("whsec_" + "A" * 32)
+    hooks = first + '[participant.hooks]\nkind = "webhook"\njournal = "orders"\nsecret_file = "secrets/hooks"\n'
+    hooks += 'url = "billing=http://broker.example.com:8080/"\n'
+    with socket.create_server((hosts.SERVERS, 8080)):
+        settings.write_text(hooks)
+        desk(roll_out)
+        refused(settings, hooks.replace("8080", "8081"), "receiver billing")
+    assert "warning: cannot connect to the receiver billing" in desk(roll_out)
+
+    settings.write_text(first)
+    assert "participant drain hooks" in desk(roll_out, status=2)
+    printed = desk(roll_out.replace("--replace", "--replace --ignore-check --wait 10s"), status=6)
+    assert "hooks keeps its former settings" in printed, printed
+    desk(OPERATOR + "triumvir participant drain hooks\n" + roll_out)
+
+    desk(f"sed -i s/PASSWORD/NEXT/ {stock} {secrets}/orders.url")
+    desk(for_one(script("passwords.md", "Rotate a password")))
+    assert "not in effect" in desk(OPERATOR + "triumvir cluster status", status=None)
+    sql("orders", "alter role app password 'NEXT'")
+    desk(roll_out)
+    assert "not in effect" not in desk(OPERATOR + "triumvir cluster status", status=None)
+    commit(desk, 2)
+
+    tv1("rmdir /run/systemd/system")
+    edit(desk, 'log_format = "text"')
+    for _ in range(2):
+        assert "restart the replica yourself" in desk(roll_out)
+    tv1("systemctl restart triumvir")
+    commit(desk, 3)
+    assert "had these files already, and is ready" in desk(roll_out)
 
 
 def refusals(desk):
@@ -270,10 +351,7 @@ def adoption(desk):
     hosts.start_servers()
     tv1 = Host(MACHINES[0])
     (tv1.home / "server.toml").write_text(BY_HAND)
-    # Earlier packages had server.toml as a conffile.
-    tv1(f"""dpkg-deb --raw-extract {desk.home / PACKAGE} earlier
-        touch earlier/etc/triumvir/server.toml; echo /etc/triumvir/server.toml >> earlier/DEBIAN/conffiles
-        dpkg-deb -Znone --build earlier; dpkg --install earlier.deb
+    tv1(f"""dpkg --install {desk.home / PACKAGE}; grep '^replica = 1$' /etc/triumvir/server.toml
         triumvir cert init certs --cluster production --replicas 1=tv1.example.com --participants orders
         cp -r certs/replica-1 certs/participant-orders /etc/triumvir/tls; chown -R triumvir /etc/triumvir/tls
         cp server.toml /etc/triumvir
@@ -297,7 +375,8 @@ def adoption(desk):
 
 
 if __name__ == "__main__":
-    stories = {one.__name__: one for one in [twelve_commands, growth, rollouts, refusals, adoption, preparation]}
+    every = [twelve_commands, growth, rollouts, upgrade, slips, refusals, adoption, preparation]
+    stories = {one.__name__: one for one in every}
     workstation = hosts.begin(sys.argv[2])
     try:
         stories[sys.argv[1]](workstation)

@@ -162,7 +162,8 @@ pub struct Found {
 
 impl Found {
     /// Whether the journal was accepted in another database.
-    pub(super) fn has_moved(&self) -> bool {
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
         let stored = self.header.place.as_ref();
         !self.place.is_empty() && stored.is_some_and(|place| *place != self.place)
     }

@@ -24,6 +24,8 @@ pub struct Hosted {
     pub not_started: BTreeMap<String, String>,
     /// Why the file cannot be reloaded.
     pub unreadable: Option<String>,
+    /// The keys that have changed in the file, and that a replica reads only at its start.
+    pub await_restart: Vec<String>,
 }
 
 impl Hosting {

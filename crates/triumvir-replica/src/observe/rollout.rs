@@ -67,6 +67,7 @@ impl Rollout {
             problems.extend(detail.map(|detail| ((own, problem), detail)));
         };
         add(Problem::NotReloaded, not_reloaded(hosted));
+        add(Problem::NeedsRestart, needs_restart(hosted));
         match raft.leader {
             None => {}
             Some(_) if !survey.has_asked_all => {
@@ -148,6 +149,11 @@ fn not_reloaded(hosted: &Hosted) -> Option<String> {
     let missing = missing.map(|(name, why)| format!("{name} was not started: {why}"));
     let details: Vec<_> = hosted.unreadable.iter().cloned().chain(missing).collect();
     (!details.is_empty()).then(|| details.join("; "))
+}
+
+fn needs_restart(hosted: &Hosted) -> Option<String> {
+    let keys = &hosted.await_restart;
+    (!keys.is_empty()).then(|| format!("these keys have changed: {}", keys.join(", ")))
 }
 
 /// The replicas that have a setting which no majority shares. Those with a file of their own tell no settings.

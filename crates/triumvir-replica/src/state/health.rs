@@ -32,6 +32,8 @@ pub(crate) enum Problem {
     SettingsDiffer,
     /// It cannot reload its file, or start a participant that was added there.
     NotReloaded,
+    /// Its file has changes that only a restart puts into effect.
+    NeedsRestart,
 }
 
 impl Problem {
@@ -74,6 +76,7 @@ impl Problem {
             Self::CopyFails => "copy-fails",
             Self::SettingsDiffer => "settings-differ",
             Self::NotReloaded => "not-reloaded",
+            Self::NeedsRestart => "needs-restart",
         }
     }
 }

@@ -11,7 +11,11 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// The files of the package besides the program, its licences and the units for systemd: the source, and its place.
-const FILES: [(&str, &str); 5] = [
+const FILES: [(&str, &str); 6] = [
+    (
+        "crates/triumvir-cli/src/command/setup/install/template.toml",
+        "etc/triumvir/server.toml",
+    ),
     ("deploy/server.toml", "usr/share/doc/triumvir/server.toml"),
     ("deploy/participant.toml", "etc/triumvir/participant.toml"),
     ("CHANGELOG.md", "usr/share/doc/triumvir/CHANGELOG.md"),
@@ -131,9 +135,8 @@ fn install(job: &Job<'_>) -> anyhow::Result<()> {
     process::output(triumvir().args([
         "server",
         "--dump-config",
-        "--replica=1",
         "--config",
-        "/usr/share/doc/triumvir/server.toml",
+        "/etc/triumvir/server.toml",
     ]))?;
     program::commit(&mut triumvir())?;
     process::run(isolated(&debian).args(["dpkg", "--purge", "triumvir"]))?;

@@ -4,6 +4,7 @@ mod data;
 mod database;
 mod network;
 mod participants;
+mod present;
 mod report;
 
 use std::process::ExitCode;
@@ -14,6 +15,7 @@ use triumvir_adapter::copies::contained;
 use triumvir_adapter::needs::Lack;
 use triumvir_transport::{Credentials, CredentialsError};
 
+use self::present::Present;
 use self::report::{Check, lack};
 use super::cert::SOON;
 use super::server::{self, CERTIFICATE, Server};
@@ -45,11 +47,14 @@ pub(crate) struct Args {
     /// The replica runs already, so its ports and its data directory may be in use
     #[arg(long)]
     running: bool,
+    /// Only warn about the servers of these participants, such as a database that is down
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    tolerate: Vec<String>,
 }
 
 fn only_own_in_help(option: Arg) -> Arg {
     match option.get_id().as_str() {
-        "running" => option,
+        "running" | "tolerate" => option,
         "config" => option.help(format!(
             "The replica's configuration file [default: {INSTALLED}, unless a flag or a variable names the initial cluster]"
         )),
@@ -66,6 +71,7 @@ pub(crate) async fn run(args: Args, output: &Output) -> anyhow::Result<ExitCode>
     let Args {
         mut settings,
         running,
+        tolerate,
     } = args;
     if settings.file.is_none()
         && !Layers::merge(&settings).is_ok_and(|given| given.is_set("initial_cluster"))
@@ -95,12 +101,20 @@ pub(crate) async fn run(args: Args, output: &Output) -> anyhow::Result<ExitCode>
     // A certificate that should name the replica is a fault of the settings, too.
     own.lacks
         .extend(faults(&effective).filter(|one| !certificate.lacks.contains(one)));
+    let recipes = server::recipes(&effective)?;
+    let unknown = tolerate.iter().filter(|name| !recipes.contains_key(*name));
+    own.lacks.extend(
+        unknown.map(|name| Lack::new(format!("--tolerate: there is no participant {name}"))),
+    );
     let (data, has_run) = data::check(&effective.config, running);
     let mut checks = vec![own, certificate, data, network::ports(&effective, running)];
-    let recipes = server::recipes(&effective)?;
+    let participants = async {
+        let present = Present::find(&effective.config).await;
+        participants::check(&recipes, &present, running, &tolerate).await
+    };
     let (replicas, participants) = tokio::join!(
         network::replicas(&effective.config, running || has_run),
-        participants::check(&recipes, running)
+        participants
     );
     checks.extend(replicas.into_iter().chain(participants));
     report::show(&checks, output)

@@ -6,6 +6,7 @@ use futures::future::join_all;
 use triumvir_adapter::needs::Lack;
 use triumvir_outbox::Destination;
 
+use super::present::Present;
 use super::report::{Check, lack};
 use super::{certificate, database, network};
 use crate::command::participant::reload::Recipe;
@@ -13,7 +14,13 @@ use crate::failure::Failure;
 
 type Recipes = BTreeMap<String, Result<Recipe, Failure>>;
 
-pub(super) async fn check(recipes: &Recipes, running: bool) -> Vec<Check> {
+/// The servers of the `tolerated` participants, and of drained ones, need not work.
+pub(super) async fn check(
+    recipes: &Recipes,
+    present: &Present,
+    running: bool,
+    tolerated: &[String],
+) -> Vec<Check> {
     let checks = recipes.iter().map(async |(name, recipe)| {
         let subject = format!("participant {name}");
         let recipe = match recipe {
@@ -35,19 +42,39 @@ pub(super) async fn check(recipes: &Recipes, running: bool) -> Vec<Check> {
                 None => database::lacks(recipe.clone()).await,
             }
         };
-        let (store, database) = tokio::join!(recipe.around.host.check_store(), database);
+        let (store, receivers, database, journal) = tokio::join!(
+            recipe.around.host.check_store(),
+            present.receivers(name, recipe),
+            database,
+            present.journal(name, recipe)
+        );
         let store = store.err().map(|why| {
             Lack::new(format!("cannot use the broker or service: {why}")).next(format!(
                 "check that it runs, and the URL and the login in [participant.{name}]"
             ))
         });
+        let unknown = not_hosted(recipe, recipes).filter_map(|name| present.destination(name));
+        let outside = unknown.chain(store).chain(receivers).chain(database);
+        let is_tolerated = tolerated.contains(name) || present.is_drained(name);
         Check::new(subject, summary)
             .with(own(recipe, running))
-            .with(destinations(recipe, recipes))
-            .with(store)
-            .with(database)
+            .with(outside.map(|lack| lack.tolerated_if(is_tolerated)))
+            .with(journal.filter(|_| !present.is_drained(name)))
     });
-    join_all(checks).await
+    let mut checks = join_all(checks).await;
+    let gone = present.in_use().into_iter();
+    checks.extend(
+        gone.filter(|name| !recipes.contains_key(*name))
+            .map(removed),
+    );
+    checks
+}
+
+fn removed(name: &str) -> Check {
+    let lack = Lack::new("it is in use, and the settings no longer have it").next(format!(
+        "put its table back. To remove it, first run `triumvir participant drain {name}`"
+    ));
+    Check::new(format!("participant {name}"), "removed").with([lack])
 }
 
 /// The participant whose check covers the journal of `recipe`, so that no statement is printed twice.
@@ -71,19 +98,11 @@ fn own(recipe: &Recipe, running: bool) -> Vec<Lack> {
     found
 }
 
-/// The destinations of the outbox that may be misspelt.
-fn destinations<'a>(recipe: &'a Recipe, recipes: &'a Recipes) -> impl Iterator<Item = Lack> {
-    let is_unknown = |name: &&String| {
+/// The destinations of the outbox that run apart, or are misspelt.
+fn not_hosted<'a>(recipe: &'a Recipe, recipes: &'a Recipes) -> impl Iterator<Item = &'a String> {
+    recipe.around.outbox.iter().filter(|name| {
         name.parse()
             .is_ok_and(|to: Destination| to.saga().is_none())
             && !recipes.contains_key(*name)
-    };
-    recipe.around.outbox.iter().filter(is_unknown).map(|name| {
-        Lack::warning(format!(
-            "the outbox has the destination {name}, which this replica does not host"
-        ))
-        .next(format!(
-            "add the table [participant.{name}], unless that participant runs apart"
-        ))
     })
 }

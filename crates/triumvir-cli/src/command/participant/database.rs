@@ -131,6 +131,7 @@ where
                 url: extra.url().to_owned(),
                 has_work: true,
                 store: None,
+                receivers: String::new(),
                 call_timeout: extra.call_timeout(),
                 settings: String::new(),
                 start: Arc::new(move |around, url: &str| start_copy(around, extra.with_url(url))),

@@ -51,6 +51,7 @@ pub(super) fn recipe<R: Resource>(
         url: url.to_owned(),
         has_work: false,
         store: None,
+        receivers: String::new(),
         call_timeout,
         settings: String::new(),
         start: Arc::new(start),

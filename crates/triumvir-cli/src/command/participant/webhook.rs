@@ -96,9 +96,17 @@ fn open(list: &str, own: &WebhookExtra) -> anyhow::Result<Webhooks> {
     for (name, file) in &own.secret_files {
         secrets.extend(secret(None, Some(file))?.map(|secret| (name.clone(), secret)));
     }
-    // `triumvir dev` chooses the adapter by this prefix.
-    let list = list.strip_prefix("webhook:").unwrap_or(list);
-    Webhooks::new(list, common.as_ref(), &secrets).map_err(anyhow::Error::msg)
+    Webhooks::new(without_prefix(list), common.as_ref(), &secrets).map_err(anyhow::Error::msg)
+}
+
+/// The name and the URL of each receiver in the setting `url`.
+pub(crate) fn receivers(list: &str) -> impl Iterator<Item = (&str, &str)> {
+    triumvir_messages::items(without_prefix(list)).filter_map(|item| item.split_once('='))
+}
+
+/// `triumvir dev` chooses the adapter by this prefix.
+fn without_prefix(list: &str) -> &str {
+    list.strip_prefix("webhook:").unwrap_or(list)
 }
 
 #[cfg(test)]

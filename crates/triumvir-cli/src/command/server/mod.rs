@@ -13,7 +13,7 @@ use tonic::service::Routes;
 use triumvir_replica::{Config, Hosting, ReplicaError, Shutdown};
 use triumvir_transport::Exposed;
 
-pub(crate) use self::settings::{Server, faults, load};
+pub(crate) use self::settings::{RELOADED, Server, faults, load, not_reloaded};
 use super::participant::hosted::{Host, Tables};
 use super::participant::reload::{Copies, Recipe};
 use crate::allow_chaos;
@@ -104,7 +104,8 @@ pub(crate) async fn run(settings: &Settings<Server>, output: &Output) -> anyhow:
     let (file, hosting) = (settings.file.clone(), config.hosting.clone());
     hosting.update(|hosted| hosted.settings = digests::of(&effective));
     let had_content = Cell::new(!file.as_deref().is_some_and(is_empty));
-    let again = move || reload(&settings, &had_content, &hosting);
+    let first = effective.file().clone();
+    let again = move || reload(&settings, &first, &had_content, &hosting);
     let host = Host {
         replica: config.clone(),
         support: support.clone(),
@@ -138,6 +139,7 @@ pub(crate) fn recipes(
 /// Reads the participants again. A file may be incomplete if it has become empty, or if the replica would not start with it.
 fn reload(
     settings: &Settings<Server>,
+    first: &toml::Table,
     had_content: &Cell<bool>,
     hosting: &Hosting,
 ) -> Result<Tables, Failure> {
@@ -150,7 +152,13 @@ fn reload(
     }
     let effective = settings::derive(Layers::merge(settings)?).extract()?;
     settings::check_required(&effective)?;
-    hosting.update(|hosted| hosted.settings = digests::of(&effective));
+    // These only say how a replica finds its cluster.
+    let changed = not_reloaded(first, effective.file())
+        .filter(|key| !["initial_cluster", "join"].contains(key));
+    hosting.update(|hosted| {
+        hosted.settings = digests::of(&effective);
+        hosted.await_restart = changed.map(str::to_owned).collect();
+    });
     Ok(effective.extra.tables())
 }
 

@@ -19,6 +19,9 @@ use crate::settings::{Effective, Key, Kind, Layers, Process, Settings};
 /// The default HTTP port is the gRPC port plus this number.
 const HTTP_ABOVE: u16 = 100;
 
+/// The tables that a running replica reloads.
+pub(crate) const RELOADED: [&str; 4] = ["database", "participant", "outbox", "adapters"];
+
 /// The settings of a replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Server;
@@ -161,6 +164,16 @@ pub(crate) fn load(settings: &mut Settings<Server>) -> Result<Effective<Server>,
         std::env::set_current_dir(beside.join(&directory)).map_err(failed)?;
     }
     derive(layers).extract()
+}
+
+/// The keys in which two files differ, and which a replica reads only at its start.
+pub(crate) fn not_reloaded<'a>(
+    old: &'a toml::Table,
+    new: &'a toml::Table,
+) -> impl Iterator<Item = &'a str> {
+    let added = new.keys().filter(|key| !old.contains_key(*key));
+    let keys = old.keys().chain(added).map(String::as_str);
+    keys.filter(|key| !RELOADED.contains(key) && old.get(*key) != new.get(*key))
 }
 
 /// Why the replica does not start with these settings.

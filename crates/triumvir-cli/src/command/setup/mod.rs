@@ -10,3 +10,4 @@ mod server_file;
 pub(crate) mod update;
 
 pub(super) use self::directory::{certificates_of_machines, copy_addresses};
+pub(super) use self::server_file::ServerFile;

@@ -11,15 +11,14 @@ use triumvir_replica::InitialCluster;
 
 use super::files;
 use super::machines::{self, Machine, Machines};
+use crate::command::participant::reload::url_in;
+use crate::command::server::{RELOADED, not_reloaded};
 use crate::failure::Failure;
 
 pub(super) const NAME: &str = "server.toml";
 
-/// The tables that a running replica reloads.
-const RELOADED: [&str; 4] = ["database", "participant", "outbox", "adapters"];
-
 /// It is not `Debug`: the file may have passwords.
-pub(super) struct ServerFile {
+pub(crate) struct ServerFile {
     path: PathBuf,
     text: String,
     table: Table,
@@ -35,7 +34,7 @@ struct List {
 
 impl ServerFile {
     /// Reads the file in `directory`. An error never quotes a line.
-    pub(super) fn read(directory: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(directory: &Path) -> Result<Self, Failure> {
         let path = directory.join(NAME);
         let text = crate::settings::read_text(&path).map_err(files::at(&path))?;
         let wrong = |error: toml::de::Error| {
@@ -135,16 +134,33 @@ impl ServerFile {
 
     /// Whether a replica that runs with `old` needs a restart for these settings.
     pub(super) fn needs_restart_from(&self, old: &Self) -> bool {
-        let keys = self.table.keys().chain(old.table.keys());
-        keys.filter(|key| !RELOADED.contains(&key.as_str()))
-            .any(|key| self.table.get(key) != old.table.get(key))
+        not_reloaded(&old.table, &self.table).next().is_some()
     }
 
     /// The names of the participants that the replicas host.
-    pub(super) fn participants(&self) -> Vec<&str> {
+    pub(crate) fn participants(&self) -> Vec<&str> {
         let groups = ["database", "participant"].into_iter();
         let groups = groups.filter_map(|key| self.table.get(key)?.as_table());
         groups.flat_map(Table::keys).map(String::as_str).collect()
+    }
+
+    /// Whether the copies of this database have a port of their own.
+    pub(crate) fn has_port(&self, name: &str) -> bool {
+        let table = self.table.get("database").and_then(|all| all.get(name));
+        table.is_some_and(|table| table.get("port").is_some())
+    }
+
+    /// A key of `[participant.NAME]`.
+    pub(super) fn of_participant(&self, name: &str, key: &str) -> Option<&str> {
+        self.table.get("participant")?.get(name)?.get(key)?.as_str()
+    }
+
+    /// The URL of `[participant.NAME]`.
+    pub(crate) fn url_of(&self, name: &str) -> Option<String> {
+        match self.of_participant(name, "url_file") {
+            Some(file) => url_in(&self.path.parent()?.join(file)).ok(),
+            None => self.of_participant(name, "url").map(str::to_owned),
+        }
     }
 
     /// The files with URLs and signing secrets: the participant's name, the key, and the path.

@@ -45,6 +45,7 @@ pub(super) fn recipe(
         url,
         has_work: true,
         store: None,
+        receivers: String::new(),
         call_timeout: own.call_timeout,
         settings,
         start: Arc::new(start),

@@ -76,7 +76,7 @@ impl Table {
         let keys = json!(self).to_string();
         let login = json!(["user_file", "properties", "service_tls"].map(|key| self.0.get(key)));
         let make = self.kind()?.recipe;
-        self.0.remove("kind");
+        let is_webhook = self.0.remove("kind").is_some_and(|kind| kind == "webhook");
         let timing = Database::timing(
             self.take("takeover_after")?,
             self.take("timers")?.unwrap_or_default(),
@@ -99,6 +99,7 @@ impl Table {
         })?;
         Ok(Recipe {
             store: Some(format!("{store} {login}")),
+            receivers: if is_webhook { store } else { String::new() },
             settings: format!("{keys} {:?} {:?}", own.takeover_after, own.timers),
             ..recipe
         })

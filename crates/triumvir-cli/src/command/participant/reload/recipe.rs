@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use triumvir_adapter::copies::{JournalServer, Running, contained};
+use triumvir_adapter::copies::{Found, JournalServer, Running, contained};
 use triumvir_adapter::database::Missed;
 use triumvir_postgres::{Postgres, PostgresConfig};
 
@@ -24,6 +24,8 @@ pub(crate) struct Recipe {
     pub(crate) has_work: bool,
     /// The URL and the login of the broker or the service, as a text to compare, if they can change.
     pub(crate) store: Option<String>,
+    /// The receivers of webhooks. A copy works without them, so only `triumvir check` tries them.
+    pub(crate) receivers: String,
     pub(crate) call_timeout: Duration,
     /// The other settings that can change, as a text to compare.
     pub(crate) settings: String,
@@ -74,7 +76,7 @@ impl Recipe {
         if self.url == old.url {
             return Ok(());
         }
-        let seen = self.visit().await;
+        let seen = self.look().await;
         let new = seen
             .map_err(|why| format!("the new URL does not work: {why}"))?
             .server;
@@ -91,6 +93,11 @@ impl Recipe {
     /// Counts the participant's prepared transactions.
     pub(super) async fn prepared(&self) -> Result<usize, String> {
         Ok(self.visit().await?.prepared)
+    }
+
+    /// Looks at the database, and at the journal in it.
+    pub(crate) async fn look(&self) -> Result<Found, String> {
+        Ok(self.visit().await?.found)
     }
 
     /// Logs in as a copy would.
@@ -132,7 +139,7 @@ impl Recipe {
 
 /// What is behind a URL.
 struct Seen {
-    server: String,
+    found: Found,
     prepared: usize,
 }
 
@@ -141,6 +148,6 @@ async fn see(journal: Result<impl JournalServer, impl Error>) -> Result<Seen, St
     let opened = journal.open().await;
     let mut connection = opened.map_err(|(Missed::Database(why) | Missed::Problem(why))| why)?;
     let prepared = journal.prepared(&mut connection).await?.len();
-    let server = journal.look(&mut connection).await?.server;
-    Ok(Seen { server, prepared })
+    let found = journal.look(&mut connection).await?;
+    Ok(Seen { found, prepared })
 }

@@ -1,42 +1,45 @@
 //! Waits for the replica's own verdict on an installation.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use triumvir_client::Client;
+use triumvir_wire::v1::StatusResponse;
 
 use super::source::Source;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::output::Output;
+use crate::view::plain;
 
 /// How long a good verdict must last. The first answers after a reload are still about the old settings.
 const STEADY: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(250);
-const ANSWER_TIME: Duration = Duration::from_secs(2);
+
+/// What a participant must show on this machine, unless it is drained.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    Nothing,
+    /// Its new settings are in effect.
+    Reloaded,
+    /// It also works with them.
+    Working,
+}
 
 /// Waits until the replica is ready, or only lacks other machines to form a new cluster. Returns their addresses.
-///
-/// `stores_work`: the check has reached all databases and brokers, so their participants must come up, too.
 pub(super) async fn wait(
     source: &Source,
-    stores_work: bool,
+    demand: &impl Fn(&str) -> Demand,
     limit: Duration,
+    output: &Output,
 ) -> Result<Vec<String>, Failure> {
-    let mut addresses = source.file.addresses();
-    if let Some(local) = source.file.local("listen") {
-        addresses.retain(|address| *address != source.machine.address());
-        addresses.push(local.to_string());
-    }
-    let client = Client::builder().replicas(addresses).timeout(ANSWER_TIME);
-    let client = client.credentials(source.credentials.clone()).build()?;
-    let (began, mut good_since) = (Instant::now(), None);
+    let client = source.client()?;
+    let (began, mut good_since, mut said) = (Instant::now(), None, String::new());
     loop {
         let verdict = match triumvir_testkit::get(source.health, "/readyz").await {
-            Ok(answer) if answer.status == 200 && stores_work => {
-                check_participants(&client, source)
-                    .await
-                    .map(|()| Vec::new())
-            }
-            Ok(answer) if answer.status == 200 => Ok(Vec::new()),
+            Ok(answer) if answer.status == 200 => check_settings(&client, source, demand)
+                .await
+                .map(|()| Vec::new()),
             Ok(answer) => missing_founders(&client, source).await.ok_or(answer.body),
             Err(_) => Err(format!("it does not answer at {}", source.health)),
         };
@@ -53,31 +56,81 @@ pub(super) async fn wait(
                      and install corrected or earlier settings here",
                 ));
             }
-            Err(_) => good_since = None,
+            Err(why) => {
+                good_since = None;
+                if began.elapsed() >= STEADY && why != said {
+                    output.note(format!("waiting: {}", plain(why.trim())));
+                    said = why;
+                }
+            }
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
 }
 
-/// A replica is ready before new participants have registered, and their transactions are refused until then.
-async fn check_participants(client: &Client, source: &Source) -> Result<(), String> {
-    let status = client
-        .newest_status()
+/// A replica stays ready with its former settings, and is ready before new participants have registered.
+async fn check_settings(
+    client: &Client,
+    source: &Source,
+    demand: &impl Fn(&str) -> Demand,
+) -> Result<(), String> {
+    let status = source
+        .own_status(client)
         .await
-        .map_err(|failure| failure.to_string())?;
-    let mut missing = source.file.participants();
-    missing.retain(|name| {
-        !status
+        .ok_or("it does not tell its status")?;
+    let problems = status.problems.iter().filter(|one| {
+        one.replica == source.id
+            && ["not-reloaded", "needs-restart"].contains(&one.problem.as_str())
+    });
+    let mut obstacles: Vec<_> = problems
+        .map(|one| format!("{}: {}", one.problem, one.detail))
+        .collect();
+    // The status also has those that were removed from the file.
+    let mut names = BTreeSet::from_iter(source.file.participants());
+    names.extend(status.copies.iter().map(|one| one.name.as_str()));
+    obstacles.extend(names.into_iter().filter_map(|name| {
+        let why = obstacle(&status, source, name, demand(name))?;
+        Some(format!("{name} {why}"))
+    }));
+    match obstacles.is_empty() {
+        true => Ok(()),
+        false => Err(obstacles.join("; ")),
+    }
+}
+
+/// Why the participant `name` does not work on this machine as the new settings say.
+fn obstacle(
+    status: &StatusResponse,
+    source: &Source,
+    name: &str,
+    demand: Demand,
+) -> Option<String> {
+    let named = || {
+        status
             .participants
             .iter()
-            .any(|one| one.name == *name && one.session)
-    });
-    match missing.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
-            "these participants are not up: {}",
-            missing.join(", ")
-        )),
+            .filter(|one| one.name == name && !one.removed && !one.replaced)
+    };
+    if demand == Demand::Nothing || named().any(|one| one.drained) {
+        return None;
+    }
+    let copies = || status.copies.iter().filter(|one| one.name == name);
+    let own = source.machine.address();
+    if let Some(kept) = copies()
+        .flat_map(|all| &all.not_reloaded)
+        .find(|one| one.address == own)
+    {
+        return Some(format!("keeps its former settings: {}", kept.why));
+    }
+    if demand == Demand::Reloaded || !source.file.participants().contains(&name) {
+        return None;
+    }
+    match copies()
+        .flat_map(|all| &all.troubles)
+        .find(|one| one.address == own)
+    {
+        Some(trouble) => Some(format!("does not work on this machine: {}", trouble.why)),
+        None => (!named().any(|one| one.session)).then(|| "is not up".to_owned()),
     }
 }
 

@@ -2,14 +2,18 @@
 
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
+use std::time::Duration;
 
-use triumvir_client::Credentials;
+use triumvir_client::{Client, Credentials};
 use triumvir_transport::Role;
+use triumvir_wire::v1::StatusResponse;
 
 use crate::command::setup::files::{self, Files, LIST, TLS};
 use crate::command::setup::machines::Machine;
 use crate::command::setup::server_file::{NAME, ServerFile};
 use crate::failure::Failure;
+
+pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Source {
     pub(super) files: Files,
@@ -59,6 +63,27 @@ impl Source {
             machine,
             health,
         })
+    }
+
+    /// A client of all replicas. Behind NAT, this machine may not reach itself under its name.
+    pub(super) fn client(&self) -> Result<Client, Failure> {
+        let mut addresses = self.file.addresses();
+        if let Some(local) = self.file.local("listen") {
+            addresses.retain(|address| *address != self.machine.address());
+            addresses.push(local.to_string());
+        }
+        let client = Client::builder().replicas(addresses).timeout(ANSWER_TIME);
+        Ok(client.credentials(self.credentials.clone()).build()?)
+    }
+
+    /// The status of this machine's replica.
+    pub(super) async fn own_status(&self, client: &Client) -> Option<StatusResponse> {
+        let mut answers = client
+            .status()
+            .await
+            .into_iter()
+            .filter_map(|one| one.status.ok());
+        answers.find(|one| one.replica == self.id)
     }
 
     /// Refuses the directory unless its host is this machine. Only an own address can be bound.

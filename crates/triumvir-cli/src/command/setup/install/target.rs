@@ -23,8 +23,8 @@ pub(super) const ROOT: &str = "/etc/triumvir";
 const STATE: &str = "/var/lib/triumvir";
 /// The directory in which new files are written and checked.
 const STAGED: &str = ".staged";
-/// Exists from before a change that needs a restart until that restart, so that a retry does not leave it out.
-const RESTART: &str = ".restart";
+/// The package's `server.toml`, which earlier scripts edit. It must not change: dpkg would ask about it in an upgrade.
+const TEMPLATE: &[u8] = include_bytes!("template.toml");
 
 pub(super) struct Target {
     /// The installed settings, if they can be read.
@@ -47,7 +47,7 @@ impl Target {
         make_directory(root, (0, user.gid.as_raw()), 0o750)?;
         let lock = files::lock(root)?;
         Ok(Self {
-            file: ServerFile::read(root).ok(),
+            file: ServerFile::read(root).ok().filter(|_| is_in_use(NAME)),
             user,
             _lock: lock,
         })
@@ -140,12 +140,18 @@ impl Target {
     }
 
     /// Whether the staged files pass `triumvir check`, with the service's user and none of the caller's variables.
-    pub(super) fn check(&self, staged: &TempDir, is_running: bool) -> anyhow::Result<bool> {
+    pub(super) fn check(
+        &self,
+        staged: &TempDir,
+        is_running: bool,
+        tolerated: &[String],
+    ) -> anyhow::Result<bool> {
         let program = std::env::current_exe()?;
         let mut check = Command::new(&program);
         check
             .args(["check", "--config", NAME])
-            .args(is_running.then_some("--running"));
+            .args(is_running.then_some("--running"))
+            .args(tolerated.iter().map(|name| format!("--tolerate={name}")));
         check.current_dir(staged).env_clear();
         check
             .env("HOME", &self.user.dir)
@@ -162,17 +168,17 @@ impl Target {
         Ok(status.success())
     }
 
+    /// Whether `source` has changes that a running replica cannot reload.
+    pub(super) fn needs_restart(&self, source: &Source) -> bool {
+        let old = self.file.as_ref();
+        old.is_none_or(|old| source.file.needs_restart_from(old))
+            || overwritten(source).any(|name| !source.file.reloads(name))
+    }
+
     /// Moves the staged files into place, and returns whether any has changed. The directory itself must stay: it is
     /// the working directory of the replica.
     pub(super) fn replace(&self, source: &Source, staged: TempDir) -> Result<bool, Failure> {
         let has_changed = source.files.iter().any(|(name, new)| differs(name, new));
-        let needs_restart = self
-            .file
-            .as_ref()
-            .is_none_or(|old| source.file.needs_restart_from(old));
-        if needs_restart || overwritten(source).any(|name| !source.file.reloads(name)) {
-            files::write(&path(RESTART), b"")?;
-        }
         let put = |name: &Path| {
             let file = path(name);
             self.make_parent(&file)?;
@@ -207,17 +213,6 @@ impl Target {
     }
 }
 
-pub(super) fn owes_restart() -> bool {
-    path(RESTART).exists()
-}
-
-pub(super) fn forget_restart() -> std::io::Result<()> {
-    match owes_restart() {
-        true => fs::remove_file(path(RESTART)),
-        false => Ok(()),
-    }
-}
-
 fn path(name: impl AsRef<Path>) -> PathBuf {
     Path::new(ROOT).join(name)
 }
@@ -226,10 +221,15 @@ fn differs(name: &Path, new: &[u8]) -> bool {
     files::read(&path(name)).ok().is_none_or(|old| old != new)
 }
 
+/// Whether the file exists, and is more than the package's template.
+fn is_in_use(name: impl AsRef<Path>) -> bool {
+    path(&name).exists() && differs(name.as_ref(), TEMPLATE)
+}
+
 /// The installed files for which `source` has other contents.
 fn overwritten(source: &Source) -> impl Iterator<Item = &PathBuf> {
     let all = source.files.iter();
-    all.filter(|(name, new)| path(name).exists() && differs(name, new))
+    all.filter(|(name, new)| is_in_use(name) && differs(name, new))
         .map(|(name, _)| name)
 }
 
