@@ -115,7 +115,7 @@ async fn look<T: Table>(shared: &Shared<T>) -> Answer<Vec<Finding>> {
                 names => format!("--outbox names only {}", names.join(", ")),
             },
             &format!(
-                "`triumvir outbox status {name}` shows the destination. Add it to --outbox, or correct the column `at` of \
+                "`triumvir outbox status {name}` shows the destination. Add it to [outbox] or --outbox, or correct the column `at` of \
                  these rows"
             ),
         ));

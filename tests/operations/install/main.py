@@ -252,6 +252,11 @@ def slips(desk):
     refused(stock, misplaced, "stock works in another database", "--tolerate stock")
     refused(settings, re.sub(r"\[database.stock\][^[]*", "", first), "participant drain stock")
     refused(settings, first + '[outbox]\norders = ["evnets"]\n', "destination evnets")
+    settings.write_text(first + '[outbox]\norders = ["events"]\n')
+    desk(roll_out)
+    refused(settings, first, "no longer has the destination events")
+    settings.write_text(first)
+    desk(roll_out.replace("--replace", "--replace --tolerate orders"))
 
     (secrets / "hooks").write_text("whsec_" + "A" * 32)
     hooks = first + '[participant.hooks]\nkind = "webhook"\njournal = "orders"\nsecret_file = "secrets/hooks"\n'

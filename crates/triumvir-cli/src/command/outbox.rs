@@ -156,7 +156,7 @@ async fn holder(place: &Place, globals: &Globals) -> anyhow::Result<Holder> {
 
 fn no_outbox(Place { database, .. }: &Place) -> Failure {
     Failure::usage(format!("{database} has no outbox")).next(format!(
-        "start the replicas with --outbox {database}=DESTINATION,…"
+        "name its destinations in [outbox] of server.toml, or with --outbox {database}=DESTINATION,…"
     ))
 }
 

@@ -54,7 +54,11 @@ pub(super) async fn check(
             ))
         });
         let unknown = not_hosted(recipe, recipes).filter_map(|name| present.destination(name));
-        let outside = unknown.chain(store).chain(receivers).chain(database);
+        let outside = unknown
+            .chain(present.dropped(name, recipe))
+            .chain(store)
+            .chain(receivers)
+            .chain(database);
         let is_tolerated = tolerated.contains(name) || present.is_drained(name);
         Check::new(subject, summary)
             .with(own(recipe, running))

@@ -85,6 +85,20 @@ impl Present {
         })
     }
 
+    /// The destinations that the installed outbox has and `recipe` lacks, although they are not drained.
+    pub(super) fn dropped(&self, name: &str, recipe: &Recipe) -> Vec<Lack> {
+        let installed = self.installed.as_ref().filter(|_| self.status.is_some());
+        let mut gone = installed.map(|file| file.outbox(name)).unwrap_or_default();
+        gone.retain(|to| !self.is_drained(to) && !recipe.around.outbox.iter().any(|one| one == to));
+        let lack = |to| {
+            Lack::new(format!(
+                "the outbox no longer has the destination {to}, so new rows for it would not be delivered"
+            ))
+            .next(format!("put it back, or confirm that with --tolerate {name}"))
+        };
+        gone.into_iter().map(lack).collect()
+    }
+
     /// While the participant has a holder, the URL must lead to the holder's journal.
     pub(super) async fn journal(&self, name: &str, recipe: &Recipe) -> Option<Lack> {
         self.participant(name).filter(|one| one.session)?;

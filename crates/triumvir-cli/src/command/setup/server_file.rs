@@ -150,6 +150,13 @@ impl ServerFile {
         table.is_some_and(|table| table.get("port").is_some())
     }
 
+    /// The destinations of this database in `[outbox]`.
+    pub(crate) fn outbox(&self, name: &str) -> Vec<&str> {
+        let list = self.table.get("outbox").and_then(|all| all.get(name));
+        let list = list.and_then(Value::as_array).into_iter().flatten();
+        list.filter_map(Value::as_str).collect()
+    }
+
     /// A key of `[participant.NAME]`.
     pub(super) fn of_participant(&self, name: &str, key: &str) -> Option<&str> {
         self.table.get("participant")?.get(name)?.get(key)?.as_str()

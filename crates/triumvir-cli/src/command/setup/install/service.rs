@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde::Serialize;
+use tokio::net::TcpStream;
 
 use super::target::ROOT;
 use crate::command::setup::server_file::ServerFile;
@@ -43,8 +44,9 @@ pub(super) async fn is_running(installed: Option<&ServerFile>) -> bool {
     if has_systemd() {
         return systemctl(&["is-active", SERVICE]).is_ok();
     }
+    // A replica that still reads its data directory has its ports, but does not answer.
     match installed.and_then(|file| file.local("metrics_listen")) {
-        Some(address) => triumvir_testkit::get(address, "/livez").await.is_ok(),
+        Some(address) => TcpStream::connect(address).await.is_ok(),
         None => false,
     }
 }
