@@ -12,13 +12,19 @@ mod order_ebf3a2f2;
 
 use anyhow::ensure;
 use tokio::process::Command;
-use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, System, path, python};
+use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, System, binary, path, python};
 use triumvir_transport::Role;
 
 use super::dumps::outbox_table;
 
+/// The lane `upgrade` runs these tests with the server of an earlier release, too. There, each hosted participant needs a
+/// port and a certificate of its own.
+fn setup() -> Setup {
+    Setup::new().binary(binary())
+}
+
 async fn open_shop() -> anyhow::Result<Shop> {
-    Shop::open_with(Setup::new().hosted(&PARTICIPANTS)).await
+    Shop::open_with(setup().hosted(&PARTICIPANTS)).await
 }
 
 /// The same shop with an outbox in `orders`. The program of 634e3262 cannot serve it.
@@ -26,7 +32,7 @@ async fn open_shop_with_outbox() -> anyhow::Result<Shop> {
     let server = Shop::server(&[]).await?;
     let table = outbox_table("postgres").await?;
     server.psql("orders", &["set role app", &table]).await?;
-    let setup = Setup::new()
+    let setup = setup()
         .databases(Shop::urls(&server))
         .hosted(&PARTICIPANTS)
         .replicas_with(&["--outbox", "orders=saga.order"]);
