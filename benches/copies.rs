@@ -2,6 +2,7 @@
 
 mod closed_loop;
 mod databases;
+mod outcomes;
 mod packages;
 mod takeover;
 mod waiting_sagas;
@@ -47,6 +48,8 @@ enum What {
     Takeover(takeover::Args),
     /// Memory, latency and failover with many waiting sagas, and without.
     WaitingSagas(waiting_sagas::Args),
+    /// Memory and latency with many outcomes, also while a replica catches up and during a backup.
+    Outcomes(outcomes::Args),
     /// The rates of the packages for Go and Node.js, compared with that of the Rust client.
     Packages(packages::Args),
     /// The CPU time and the memory of idle replicas.
@@ -109,6 +112,7 @@ async fn main() -> anyhow::Result<()> {
         } => rate(&triumvir, clients, directory, times).await?,
         What::Takeover(args) => takeover::run(&triumvir, &args).await?,
         What::WaitingSagas(args) => waiting_sagas::run(&triumvir, &args).await?,
+        What::Outcomes(args) => outcomes::run(&triumvir, &args).await?,
         What::Packages(args) => packages::run(&triumvir, &args).await?,
         What::Idle { databases } => idle(&triumvir, databases).await?,
         What::Distance { millis, directory } => distance(&triumvir, millis, directory).await?,
@@ -233,6 +237,15 @@ async fn distance(triumvir: &Path, millis: u64, directory: bool) -> anyhow::Resu
 
 /// The resident size.
 fn megabytes(cluster: &Cluster, process: &ProcessName) -> anyhow::Result<f64> {
+    size(cluster, process, "VmRSS:")
+}
+
+/// The highest resident size so far.
+fn peak_megabytes(cluster: &Cluster, process: &ProcessName) -> anyhow::Result<f64> {
+    size(cluster, process, "VmHWM:")
+}
+
+fn size(cluster: &Cluster, process: &ProcessName, field: &str) -> anyhow::Result<f64> {
     let pid = cluster
         .slot(process)?
         .pid()
@@ -240,7 +253,7 @@ fn megabytes(cluster: &Cluster, process: &ProcessName) -> anyhow::Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let resident = status
         .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
+        .find_map(|line| line.strip_prefix(field)?.split_whitespace().next());
     let resident: f64 = resident.context("no resident size")?.parse()?;
     Ok((resident * 1024.0 / 1e6).round())
 }

@@ -103,7 +103,7 @@ async fn search(triumvir: &Path, count: u64) -> anyhow::Result<Value> {
 }
 
 /// The fill overloads the machine for minutes. One slow call must not end it.
-fn patient_client(cluster: &Cluster) -> anyhow::Result<Client> {
+pub(crate) fn patient_client(cluster: &Cluster) -> anyhow::Result<Client> {
     let replicas = cluster.addresses().into_iter().map(|one| one.to_string());
     let client = Client::builder()
         .replicas(replicas)

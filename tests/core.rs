@@ -12,6 +12,7 @@ mod identity;
 mod leader;
 mod limited;
 mod memory;
+mod outcomes;
 pub(crate) mod outside;
 mod participants;
 mod partitions;

@@ -9,6 +9,7 @@ mod interfaces;
 mod journals;
 mod markers;
 mod outboxes;
+mod outcomes;
 mod programs;
 mod recorded;
 mod revocations;

@@ -75,7 +75,7 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 5
           resources:
-            # With a million outcomes, which is its default limit, a replica peaks at 770 MB.
+            # With a million outcomes and under full load, a replica peaks at 390 MB.
             requests: { cpu: 500m, memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false

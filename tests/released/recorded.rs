@@ -25,6 +25,7 @@ pub(super) enum Network {
     Revocations = 9,
     Outboxes = 10,
     Markers = 11,
+    Outcomes = 12,
 }
 
 /// A cluster of which no process runs yet. Only one can run in a network at a time.

@@ -7,6 +7,7 @@ mod journals;
 mod lineage;
 mod losses;
 mod lost;
+mod outcomes;
 mod outside;
 mod registry;
 mod revocations;
@@ -16,6 +17,8 @@ mod saga_family;
 mod saga_starts;
 mod saga_successors;
 mod sagas;
+mod segments;
+mod shelving;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,9 +28,11 @@ pub use effect::Effect;
 pub use lineage::{ClusterId, Lineage, LogMark, Stretch};
 pub use losses::{Loss, Losses};
 pub use lost::Past;
+pub use outcomes::{Ended, Outcome, Outcomes};
 pub use outside::{ClaimStep, Note, Outside, OutsideResource, Verdict};
 pub use registry::{Registration, RegistrationRefused};
 pub use revocations::{Revocation, Revocations, Revoked};
+pub use segments::{Item, SegmentShelf, Segments, Span};
 
 use crate::sagas::Sagas;
 use crate::{
@@ -45,7 +50,7 @@ use crate::{
 pub struct Decisions {
     rules: Rules,
     open: BTreeMap<TxnId, Open>,
-    ended: BTreeMap<TxnId, Ended>,
+    ended: Outcomes,
     commits: Commits,
     /// For each participant, the number of records in `open` for which it voted YES. No entry is zero.
     open_votes: BTreeMap<ParticipantId, usize>,
@@ -94,26 +99,6 @@ pub struct Open {
     pub accepted: Accepted,
 }
 
-/// A transaction that has ended. It is kept until the next Horizon record with a bound at or above
-/// its id.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Ended {
-    /// The digest of its content. `None` if a client aborted the transaction by its id, before the
-    /// content was known.
-    pub digest: Option<Digest>,
-    /// How it ended.
-    pub outcome: Decision,
-    /// Why it was aborted. `None` if it was committed.
-    pub reason: Option<AbortReason>,
-}
-
-impl Ended {
-    /// Whether this outcome applies to the content with `digest`.
-    pub fn covers(&self, digest: Digest) -> bool {
-        self.digest.is_none_or(|own| own == digest)
-    }
-}
-
 /// What the log says about a transaction. [`Phase`](crate::Phase) lists the other types that
 /// describe a transaction's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -125,7 +110,7 @@ pub enum RecordState<'a> {
     /// There is a record, and the transaction has not ended.
     Open(&'a Open),
     /// The transaction has ended.
-    Ended(&'a Ended),
+    Ended(Ended),
 }
 
 impl Decisions {
@@ -322,7 +307,7 @@ impl Decisions {
             return Effect::Nothing;
         }
         self.horizon = horizon;
-        self.ended = self.ended.split_off(&horizon.0.after());
+        self.ended.forget(horizon);
         self.commits.forget(horizon);
         self.forget_past();
         self.forget_outside(horizon);
@@ -367,12 +352,12 @@ impl Decisions {
     pub fn record_state(&self, txn: TxnId) -> RecordState<'_> {
         if let Some(open) = self.open.get(&txn) {
             RecordState::Open(open)
-        } else if let Some(ended) = self.ended.get(&txn) {
+        } else if let Some(ended) = self.ended.get(txn) {
             RecordState::Ended(ended)
-        } else if let Some(ended) = self.past.outcomes.get(&txn) {
+        } else if let Some(ended) = self.past.outcomes.get(txn) {
             RecordState::Ended(ended)
         } else if let Some(ended) = self.outside.kept.get(&txn) {
-            RecordState::Ended(ended)
+            RecordState::Ended(*ended)
         } else if self.horizon.covers(txn) {
             RecordState::Forgotten
         } else {
@@ -392,7 +377,7 @@ impl Decisions {
     }
 
     /// The transactions that have ended and are not yet forgotten, oldest first.
-    pub fn ended(&self) -> &BTreeMap<TxnId, Ended> {
+    pub fn ended(&self) -> &Outcomes {
         &self.ended
     }
 
@@ -459,7 +444,7 @@ impl Decisions {
     pub fn restore(
         rules: Rules,
         open: BTreeMap<TxnId, Open>,
-        (ended, commits): (BTreeMap<TxnId, Ended>, Commits),
+        (ended, commits): (Outcomes, Commits),
         horizon: Horizon,
         activation: (Epoch, Option<ReplicaId>),
         registry: BTreeMap<ParticipantId, Registration>,

@@ -60,11 +60,11 @@
 //!         decisions.apply(index, record);
 //!         coordinator.on_applied(&decisions, txn, &mut todo);
 //!     }
-//!     if decisions.ended().contains_key(&txn) {
+//!     if decisions.ended().get(txn).is_some() {
 //!         break;
 //!     }
 //! }
-//! assert_eq!(decisions.ended()[&txn].outcome, Decision::Commit);
+//! assert_eq!(decisions.ended().get(txn).unwrap().outcome, Decision::Commit);
 //! # Ok::<_, TermsError>(())
 //! ```
 
@@ -97,7 +97,9 @@ pub use decisions::{
     RegistrationRefused, Stretch, Verdict,
 };
 #[doc(hidden)]
-pub use decisions::{Revocation, Revocations, Revoked};
+pub use decisions::{
+    Item, Outcome, Outcomes, Revocation, Revocations, Revoked, SegmentShelf, Segments, Span,
+};
 pub use horizon::{Horizon, HorizonNotice};
 pub use id::{DiskId, Epoch, Incarnation, ParticipantId, ReplicaId, TxnId};
 pub use message::{Answer, Inquiry, NoReason, Request};

@@ -9,6 +9,8 @@
 
 mod append_stream;
 mod applied_members;
+mod backup;
+mod catch_up;
 mod codec;
 mod compaction;
 mod config;
@@ -51,6 +53,7 @@ pub use status::{Leadership, PeerStatus, Status};
 pub use types::{Member, Members};
 #[doc(hidden)]
 pub use {
+    backup::Saved,
     machine::NewSnapshot,
     shelf::{Change, Row, Shelf},
 };

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
@@ -11,6 +12,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::applied_members::AppliedMembers;
+use crate::catch_up::CatchUp;
 use crate::shelf::{Change, Rows, Shelf};
 use crate::snapshots::Snapshots;
 use crate::types::{
@@ -97,6 +99,7 @@ pub(crate) struct MachineProxy {
     applied: Option<LogId>,
     membership: StoredMembership,
     applied_members: AppliedMembers,
+    catch_up: CatchUp,
 }
 
 impl MachineProxy {
@@ -104,6 +107,7 @@ impl MachineProxy {
         events: mpsc::Sender<MachineEvent>,
         snapshots: Snapshots,
         applied_members: AppliedMembers,
+        catch_up: CatchUp,
     ) -> Self {
         let membership = StoredMembership::default();
         Self {
@@ -113,6 +117,7 @@ impl MachineProxy {
             applied: None,
             membership,
             applied_members,
+            catch_up,
         }
     }
 
@@ -212,7 +217,10 @@ impl RaftStateMachine<TypeConfig> for MachineProxy {
         self.apply_batch(&mut batch).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        if !force && self.catch_up.puts_off() {
+            return None;
+        }
         Some(self.get_snapshot_builder().await)
     }
 
@@ -235,7 +243,11 @@ impl RaftStateMachine<TypeConfig> for MachineProxy {
         meta: &SnapshotMeta,
         snapshot: SnapshotContents,
     ) -> Result<(), io::Error> {
-        self.shelf = self.snapshots.install(meta, &snapshot).await?;
+        let staged = match &snapshot.rows {
+            Rows::Staged(staged) => staged.clone(),
+            Rows::None | Rows::Own(..) => Arc::new(self.snapshots.stage().await?),
+        };
+        self.shelf = staged.install(meta, &snapshot).await?;
         let (done, installed) = oneshot::channel();
         let index = meta.last_log_id.map_or(0, |last| last.index);
         self.send(MachineEvent::Install {
@@ -246,7 +258,8 @@ impl RaftStateMachine<TypeConfig> for MachineProxy {
         })
         .await?;
         installed.await.map_err(|_| owner_gone())?;
-        self.snapshots.sweep().await?;
+        // Only now does the owner no longer read the shelf before this one.
+        staged.clear().await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.applied_members.replace_used(snapshot.used);

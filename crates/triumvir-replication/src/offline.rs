@@ -15,11 +15,11 @@ use crate::codec;
 use crate::error::StartError;
 use crate::log_store::LogStore;
 use crate::machine::AppliedEntry;
-use crate::shelf::{Rows, Shelf};
+use crate::shelf::{Change, Rows, Shelf};
 use crate::snapshots::Snapshots;
 use crate::types::{
-    Data, GROUP, LeaderId, LogId, Member, Members, Membership, Snapshot, SnapshotContents,
-    SnapshotMeta, StoredMembership, Vote,
+    Data, GROUP, LeaderId, LogId, Member, Members, Membership, SnapshotContents, SnapshotMeta,
+    StoredMembership, Vote,
 };
 
 /// How far the log of a replica was known to be committed. A higher position is newer.
@@ -127,18 +127,6 @@ impl SavedState {
     }
 }
 
-/// A snapshot with all its rows.
-pub(crate) async fn backup(snapshot: Snapshot) -> io::Result<v1::Backup> {
-    let SnapshotContents { state, used, rows } = snapshot.snapshot;
-    let rows = triumvir_storage::spawn_blocking(move || rows.pack()).await;
-    Ok(v1::Backup {
-        meta: Some(codec::snapshot_meta(&snapshot.meta, &used)),
-        state,
-        rows: rows.map_err(io::Error::other)??,
-        ..v1::Backup::default()
-    })
-}
-
 fn unreadable(error: impl ToString) -> StorageError {
     StorageError::Corrupted(error.to_string())
 }
@@ -166,6 +154,9 @@ pub struct Founder {
     pub used: BTreeSet<u64>,
     /// The replicated state.
     pub state: Bytes,
+    /// The rows that belong to it.
+    #[doc(hidden)]
+    pub rows: Vec<Change>,
 }
 
 impl Founder {
@@ -202,6 +193,6 @@ impl Founder {
         let snapshots = Snapshots::open(database, writer.clone()).map_err(io::Error::other)?;
         let rows = Rows::default();
         let contents = SnapshotContents { state, used, rows };
-        snapshots.save(&meta, &contents, Vec::new()).await.map(drop)
+        snapshots.save(&meta, &contents, self.rows).await.map(drop)
     }
 }

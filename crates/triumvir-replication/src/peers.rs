@@ -10,6 +10,7 @@ use triumvir_transport::{Credentials, Expected, Role, Timeouts};
 use triumvir_wire::v1;
 use triumvir_wire::v1::replication_client::ReplicationClient;
 
+use crate::catch_up::CatchUp;
 use crate::codec;
 use crate::config::Config;
 use crate::types::{GROUP, LogId, Member, Members, Vote};
@@ -27,6 +28,7 @@ pub(crate) struct Peers {
     connect_timeout: Duration,
     credentials: Credentials,
     state: Mutex<State>,
+    pub(crate) catch_up: CatchUp,
 }
 
 #[derive(Default)]
@@ -64,6 +66,7 @@ impl Peers {
         let overrides = config.addresses.clone();
         Self {
             cluster: config.cluster.clone(),
+            catch_up: CatchUp::default(),
             replica: config.replica,
             connect_timeout: config.connect_timeout,
             credentials: config.credentials.clone(),

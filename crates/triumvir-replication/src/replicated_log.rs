@@ -16,10 +16,10 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use triumvir_storage::{Database, RaftLog, RaftSnapshots, StorageError, Writer};
-use triumvir_wire::v1;
 use triumvir_wire::v1::replication_server::ReplicationServer;
 
 use crate::applied_members::AppliedMembers;
+use crate::compaction;
 use crate::config::Config;
 use crate::error::{InitializeError, ReadError, StartError, Stopped, TransferError};
 use crate::log_store::LogStore;
@@ -32,7 +32,6 @@ use crate::snapshots::Snapshots;
 use crate::status::{Leadership, Status};
 use crate::takeover::Takeover;
 use crate::types::{Data, GROUP, Member, Members, ProposalResponder, TypeConfig};
-use crate::{compaction, offline};
 
 /// Whether the data folder has no Raft state: no vote, no entry, no snapshot.
 ///
@@ -51,7 +50,7 @@ pub fn is_pristine(database: &Database) -> Result<bool, StorageError> {
 #[derive(Clone)]
 pub struct ReplicatedLog {
     pub(crate) raft: Raft,
-    peers: Arc<Peers>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) config: Arc<Config>,
     leadership: watch::Receiver<Leadership>,
     members: watch::Receiver<Members>,
@@ -59,6 +58,7 @@ pub struct ReplicatedLog {
     /// Held during a membership change.
     pub(crate) change_lock: Arc<Mutex<()>>,
     takeover: Takeover,
+    snapshots: Snapshots,
     /// The entries up to this one are to leave the log.
     pub(crate) unwanted: Arc<AtomicU64>,
     writer: Writer,
@@ -101,7 +101,12 @@ impl ReplicatedLog {
                 append_timeout: config.append_timeout,
             };
             let applied_members = AppliedMembers::default();
-            let proxy = MachineProxy::new(machine, snapshots, applied_members.clone());
+            let proxy = MachineProxy::new(
+                machine,
+                snapshots.clone(),
+                applied_members.clone(),
+                peers.catch_up.clone(),
+            );
             let raft = Raft::new(config.replica, settings, network, log, proxy)
                 .await
                 .map_err(|error| StartError::Raft {
@@ -129,9 +134,11 @@ impl ReplicatedLog {
                 alarm: Arc::default(),
             };
             tokio::spawn(takeover.clone().run());
-            let unwanted = compaction::spawn(raft.clone(), reader, snapshot_bytes);
+            let unwanted =
+                compaction::spawn(raft.clone(), reader, snapshot_bytes, peers.catch_up.clone());
             Ok(Self {
                 unwanted,
+                snapshots,
                 raft,
                 peers,
                 config,
@@ -207,26 +214,6 @@ impl ReplicatedLog {
             .client_write_ff(Data(data), Some(ProposalResponder(sender)))
             .await;
         Proposal::new(sent, result)
-    }
-
-    /// Saves the applied state as a snapshot, and returns it, with what belongs to it: see
-    /// [`SavedState::of_backup`](crate::SavedState::of_backup).
-    ///
-    /// # Errors
-    ///
-    /// This replica has stopped, or its disk cannot be read.
-    pub async fn save(&self) -> Result<v1::Backup, Stopped> {
-        compaction::snapshot(&self.raft).await.map_err(stopped)?;
-        let snapshot = self.raft.get_snapshot().await.map_err(|error| Stopped {
-            reason: error.to_string(),
-        })?;
-        let snapshot = snapshot.ok_or_else(|| Stopped {
-            reason: "there is no state yet".to_owned(),
-        })?;
-        let backup = offline::backup(snapshot).await;
-        backup.map_err(|error| Stopped {
-            reason: error.to_string(),
-        })
     }
 
     /// The leader, as this replica knows it. When this replica stops, the value shows no leader and
@@ -393,6 +380,7 @@ impl ReplicatedLog {
             takeover: self.takeover.clone(),
             writer: self.writer.clone(),
             old_copy: self.old_copy.clone(),
+            snapshots: self.snapshots.clone(),
         };
         ReplicationServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)

@@ -17,6 +17,7 @@ use crate::applied_members::AppliedMembers;
 use crate::codec::{self, DecodeError};
 use crate::machine::Raft;
 use crate::peers::FORMAT;
+use crate::snapshots::Snapshots;
 use crate::takeover::Takeover;
 use crate::types::{GROUP, TypeConfig};
 use crate::{append_stream, raft_state, snapshot_stream};
@@ -32,6 +33,7 @@ pub struct ReplicationService {
     pub(crate) applied_members: AppliedMembers,
     pub(crate) takeover: Takeover,
     pub(crate) writer: Writer,
+    pub(crate) snapshots: Snapshots,
     /// How another replica has shown that this data folder is an old copy.
     pub(crate) old_copy: Arc<OnceLock<String>>,
 }
@@ -311,12 +313,17 @@ impl Replication for ReplicationService {
             .await?
             .ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
         self.check(caller.as_ref(), first.envelope.take()).await?;
-        let (vote, snapshot) = snapshot_stream::receive(first, rest).await?;
+        let staged = Arc::new(self.snapshots.stage().await.map_err(stopped)?);
+        let (vote, snapshot) = snapshot_stream::receive(first, rest, &staged).await?;
         let installed = self
             .raft
             .install_full_snapshot(vote, snapshot)
             .await
             .map_err(stopped)?;
+        // If the snapshot was not wanted, its rows are garbage.
+        if let Some(staged) = Arc::into_inner(staged) {
+            staged.clear().await.map_err(stopped)?;
+        }
         // A snapshot of entries that are committed here is skipped. Before 0.10.2, openraft then answers at once, although
         // these entries may not be on disk yet.
         let (sender, durable) = oneshot::channel();

@@ -7,10 +7,13 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use futures::Stream;
 use triumvir_storage::{ReadTransaction, ShelfTable, StorageError, WeakDatabase};
 
+use crate::snapshots::Staged;
+
 /// How many rows are read at once for another replica or a backup.
-const PAGE: usize = 64;
+const PAGE: usize = 16;
 /// Pages are packed until they have this size.
 const PACK_BYTES: usize = 512 << 10;
 
@@ -66,39 +69,38 @@ impl Shelf {
 }
 
 /// The rows that belong to a snapshot.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) enum Rows {
+    #[default]
+    None,
     /// Those of this replica, as they were when the snapshot was read.
     Own(Arc<ReadTransaction>, ShelfTable),
-    /// Packs of them from another replica.
-    Packed(Vec<Bytes>),
-}
-
-impl Default for Rows {
-    fn default() -> Self {
-        Self::Packed(Vec::new())
-    }
+    /// Those from another replica. They are on disk already, and are not read through this value.
+    Staged(Arc<Staged>),
 }
 
 impl Rows {
     pub(crate) fn count(&self) -> io::Result<u64> {
         match self {
             Self::Own(read, table) => table.count(read).map_err(io::Error::other),
-            Self::Packed(packs) => {
-                let mut rows = packs.iter().cloned().flat_map(unpack);
-                rows.try_fold(0, |count, row| row.map(|_| count + 1))
-            }
+            Self::None | Self::Staged(_) => Ok(0),
         }
+    }
+
+    /// All packs. Each is read on another thread when it is wanted.
+    pub(crate) fn packs(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+        futures::stream::try_unfold((self, Done::default()), |(rows, mut done)| async {
+            let read = move || (rows.next_pack(&mut done), (rows, done));
+            let read = triumvir_storage::spawn_blocking(read).await;
+            let (pack, rest) = read.map_err(io::Error::other)?;
+            Ok(pack?.map(|pack| (pack, rest)))
+        })
     }
 
     /// The next pack after `done`, which begins as the default. `None` at the end.
     pub(crate) fn next_pack(&self, done: &mut Done) -> io::Result<Option<Bytes>> {
-        let (read, table) = match self {
-            Self::Own(read, table) => (read, table),
-            Self::Packed(packs) => {
-                done.packs += 1;
-                return Ok(packs.get(done.packs - 1).cloned());
-            }
+        let Self::Own(read, table) = self else {
+            return Ok(None);
         };
         let mut pack = Vec::new();
         while pack.len() < PACK_BYTES {
@@ -134,7 +136,6 @@ impl Rows {
 /// How far the rows are packed.
 #[derive(Default)]
 pub(crate) struct Done {
-    packs: usize,
     key: Vec<u8>,
 }
 

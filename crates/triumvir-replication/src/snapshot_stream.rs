@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use futures::{Stream, StreamExt as _};
 use openraft::raft::SnapshotResponse;
+use tokio::time::Instant;
 use tonic::{Status, Streaming};
 use triumvir_wire::v1;
 
 use crate::codec;
 use crate::peer_client::{CallError, PeerClient};
-use crate::shelf::{Done, Rows};
+use crate::shelf::Rows;
+use crate::snapshots::Staged;
 use crate::types::{Snapshot, SnapshotContents, TypeConfig, Vote};
 
 /// Size of a piece, well below the message limit.
@@ -27,10 +29,11 @@ pub(crate) async fn send(
 ) -> Result<SnapshotResponse<TypeConfig>, CallError> {
     let mut client = peer.client()?;
     let sent = Arc::new(AtomicU64::new(0));
-    let counter = sent.clone();
+    let (counter, catch_up, began) = (sent.clone(), peer.peers.catch_up.clone(), Instant::now());
     // The transport sends the pieces while we wait for the answer.
     let pieces = pieces(peer.envelope(), vote, snapshot).inspect(move |_| {
         counter.fetch_add(1, Ordering::Relaxed);
+        catch_up.on_progress(began);
     });
     let mut answer = std::pin::pin!(client.install_snapshot(pieces));
     let mut seen = 0;
@@ -44,6 +47,7 @@ pub(crate) async fn send(
         }
         seen = now;
     };
+    peer.peers.catch_up.on_progress(began);
     Ok(SnapshotResponse {
         vote: codec::vote_from(response.vote)?,
     })
@@ -82,23 +86,20 @@ fn pieces(
             data: data.slice(start..size.min(start + PIECE_BYTES)),
             ..v1::SnapshotPiece::default()
         });
-    let packs = futures::stream::unfold((rows, Done::default()), |(rows, mut done)| async {
-        let read =
-            triumvir_storage::spawn_blocking(move || (rows.next_pack(&mut done), (rows, done)));
-        let (pack, rest) = read.await.ok()?;
-        let piece = v1::SnapshotPiece {
-            rows: pack.ok()??,
+    let packs = rows.packs().filter_map(|pack| {
+        std::future::ready(pack.ok().map(|rows| v1::SnapshotPiece {
+            rows,
             ..v1::SnapshotPiece::default()
-        };
-        Some((piece, rest))
+        }))
     });
     futures::stream::iter(std::iter::once(first).chain(rest)).chain(packs)
 }
 
-/// Receives the pieces after `first` and assembles the snapshot.
+/// Receives the pieces after `first` and assembles the snapshot. Its rows go to the disk as they come.
 pub(crate) async fn receive(
     first: v1::SnapshotPiece,
     mut rest: Streaming<v1::SnapshotPiece>,
+    staged: &Arc<Staged>,
 ) -> Result<(Vote, Snapshot), Status> {
     let malformed = |error: codec::DecodeError| Status::invalid_argument(error.to_string());
     let head = first
@@ -110,9 +111,10 @@ pub(crate) async fn receive(
         .ok_or_else(|| Status::invalid_argument("the snapshot metadata is missing"))?;
     let (meta, used) = codec::snapshot_meta_from(meta).map_err(malformed)?;
     let mut data = BytesMut::from(&first.data[..]);
-    let mut packs: Vec<Bytes> = Vec::new();
-    while let Some(piece) = rest.message().await? {
-        packs.extend(Some(piece.rows).filter(|pack| !pack.is_empty()));
+    let mut row_count = 0;
+    while let Some(piece) = next_piece(&mut rest, staged).await? {
+        let added = staged.add(piece.rows).await;
+        row_count += added.map_err(|error| Status::aborted(error.to_string()))? as u64;
         data.extend_from_slice(&piece.data);
         if data.len() as u64 > head.size_bytes {
             break;
@@ -126,8 +128,7 @@ pub(crate) async fn receive(
         );
         return Err(Status::invalid_argument(reason));
     }
-    let rows = Rows::Packed(packs);
-    if rows.count().ok() != Some(head.row_count) {
+    if row_count != head.row_count {
         return Err(Status::invalid_argument("rows of the snapshot are missing"));
     }
     Ok((
@@ -137,8 +138,20 @@ pub(crate) async fn receive(
             snapshot: SnapshotContents {
                 state: data.freeze(),
                 used,
-                rows,
+                rows: Rows::Staged(staged.clone()),
             },
         },
     ))
+}
+
+/// Gives way to a later transfer. The sender of this one may be a leader whose machine is lost.
+async fn next_piece(
+    rest: &mut Streaming<v1::SnapshotPiece>,
+    staged: &Staged,
+) -> Result<Option<v1::SnapshotPiece>, Status> {
+    tokio::select! {
+        biased;
+        () = staged.superseded() => Err(Status::aborted("a later snapshot has come")),
+        piece = rest.message() => piece,
+    }
 }

@@ -1,22 +1,25 @@
 //! The current snapshot on disk. It is written in chunks, so that log writes wait for one chunk at
 //! most.
 
+mod staged;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, oneshot, watch};
 use triumvir_storage::{
     Database, RaftSnapshots, ReadTransaction, SNAPSHOT_CHUNK_BYTES, ShelfTable, StorageError,
     WeakDatabase, WriteBatch, Writer,
 };
 
+pub(crate) use self::staged::Staged;
 use crate::codec;
 use crate::error::StartError;
 use crate::log_store::write_failed;
-use crate::shelf::{Change, Done, Rows, Shelf, unpack};
+use crate::shelf::{Change, Rows, Shelf};
 use crate::types::{GROUP, Snapshot, SnapshotContents, SnapshotMeta};
 
 /// So many rows of the shelf, or so many bytes, are written at once. Writes of the log wait for one such batch at most.
@@ -30,6 +33,10 @@ pub(crate) struct Snapshots {
     writer: Writer,
     /// Locked while a snapshot is written, so that chunks of two snapshots do not mix.
     current: Arc<Mutex<Current>>,
+    /// Locked by the [`Staged`].
+    staging: Arc<Mutex<()>>,
+    /// It changes whenever somebody asks for that lock.
+    asked: watch::Sender<()>,
     /// Of the last snapshot that this process has saved.
     pub(crate) size_bytes: Arc<AtomicUsize>,
     /// That of the snapshot with which this process has started.
@@ -64,6 +71,8 @@ impl Snapshots {
             database,
             writer,
             current: Arc::new(Mutex::new(current)),
+            staging: Arc::default(),
+            asked: watch::Sender::new(()),
             size_bytes: Arc::default(),
         })
     }
@@ -86,41 +95,13 @@ impl Snapshots {
         Ok(true)
     }
 
-    /// Like [`Snapshots::save`], but the rows of `contents` replace the shelf. Returns the current shelf.
-    pub(crate) async fn install(
-        &self,
-        meta: &SnapshotMeta,
-        contents: &SnapshotContents,
-    ) -> io::Result<Shelf> {
-        let mut current = self.current.lock().await;
-        if current.is_older_than(meta) {
-            let (shelf, mut done) = (current.shelf.other(), Done::default());
-            self.clear(shelf).await?;
-            while let Some(pack) = contents.rows.next_pack(&mut done)? {
-                let rows = unpack(pack).map(|row| row.map(|(key, value)| (key, Some(value))));
-                self.change(shelf, rows.collect::<io::Result<Vec<_>>>()?.into_iter())
-                    .await?;
-            }
-            self.write(&mut current, meta, contents, shelf).await?;
-        }
-        Ok(Shelf::on_disk(self.database.clone(), current.shelf))
-    }
-
-    /// Removes the rows of the shelf before the current one. Nobody may read that any more.
-    pub(crate) async fn sweep(&self) -> io::Result<()> {
-        let current = self.current.lock().await;
-        self.clear(current.shelf.other()).await
-    }
-
     async fn clear(&self, shelf: ShelfTable) -> io::Result<()> {
         loop {
-            let rows = self
-                .read(move |read| shelf.page(&read, &[], BATCH_ROWS))
-                .await?;
+            let rows = self.read(move |read| shelf.keys(&read, BATCH_ROWS)).await?;
             if rows.is_empty() {
                 return Ok(());
             }
-            let gone = rows.into_iter().map(|(key, _)| (key, None));
+            let gone = rows.into_iter().map(|key| (key, None));
             self.change(shelf, gone).await?;
         }
     }

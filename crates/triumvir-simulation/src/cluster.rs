@@ -338,7 +338,7 @@ impl Cluster {
         self.nodes.iter().find_map(|node| {
             let allowed = match &node.program {
                 _ if self.forgets => 0,
-                Program::Replica(config) => config.outcomes_max,
+                Program::Replica(config) => config.outcomes_max.unwrap_or(usize::MAX),
                 Program::Participant(_) => return None,
             };
             let (name, remembered) = (&node.name, node.remembered());

@@ -7,6 +7,7 @@ mod case;
 mod copies;
 mod split;
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -194,11 +195,17 @@ impl Judge {
 
 impl State {
     fn applied(&mut self, node: NodeId, index: u64, decisions: &Decisions) {
-        // Each replica has other sagas on disk.
+        // Each replica has other sagas and outcomes on disk.
         let sagas = decisions.sagas();
-        if sagas.parked() > 0 || !sagas.shadows().0.is_empty() {
+        if sagas.parked() > 0 || !sagas.shadows().0.is_empty() || decisions.has_segments() {
             let mut whole = decisions.clone();
             whole.sagas_mut().fetch_all();
+            whole.unseal();
+            if whole.ended().len() != decisions.ended().len() {
+                let violation =
+                    anyhow!("process {node} miscounts its outcomes at log index {index}");
+                self.violation.get_or_insert(violation);
+            }
             return self.applied(node, index, &whole);
         }
         if let Some(split) = &mut self.split {
@@ -217,7 +224,7 @@ impl State {
         let before = self.decisions.clone();
         let mut touched = self.passed(before.horizon(), decisions.horizon());
         touched.extend(differences(before.open(), decisions.open()));
-        touched.extend(differences(before.ended(), decisions.ended()));
+        touched.extend(differences(before.ended().iter(), decisions.ended().iter()));
         for txn in touched {
             self.judge(txn, |case| case.applied(decisions));
         }
@@ -283,17 +290,24 @@ impl State {
 }
 
 /// The transactions for which two maps differ.
-fn differences<T: PartialEq>(one: &BTreeMap<TxnId, T>, other: &BTreeMap<TxnId, T>) -> Vec<TxnId> {
-    let (mut one, mut other) = (one.iter().peekable(), other.iter().peekable());
+fn differences<K, T, I>(one: I, other: I) -> Vec<TxnId>
+where
+    K: Borrow<TxnId> + PartialEq,
+    T: PartialEq,
+    I: IntoIterator<Item = (K, T)>,
+{
+    let (mut one, mut other) = (one.into_iter().peekable(), other.into_iter().peekable());
     let mut differences = Vec::new();
     while let Some(txn) = one
         .peek()
         .into_iter()
         .chain(other.peek())
-        .map(|(txn, _)| **txn)
+        .map(|(txn, _)| *txn.borrow())
         .min()
     {
-        if one.next_if(|(of, _)| **of == txn) != other.next_if(|(of, _)| **of == txn) {
+        if one.next_if(|(of, _)| *of.borrow() == txn)
+            != other.next_if(|(of, _)| *of.borrow() == txn)
+        {
             differences.push(txn);
         }
     }

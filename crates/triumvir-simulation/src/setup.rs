@@ -143,10 +143,10 @@ fn replica_settings(
         // Outcomes are forgotten while transactions run.
         let longest = [500, FORGOTTEN][random.random_range(0..2)];
         settings.retention = Duration::from_millis(random.random_range(200..longest));
-        settings.outcomes_max = [10, 50, 1_000_000][random.random_range(0..3)];
+        settings.outcomes_max = [Some(10), Some(50), None][random.random_range(0..3)];
     } else if random.random_bool(0.3) {
         // Only their number is limited.
-        settings.outcomes_max = 10;
+        settings.outcomes_max = Some(10);
     }
     settings
 }

@@ -73,6 +73,16 @@ impl ShelfTable {
         Ok(rows.collect::<Result<_, _>>()?)
     }
 
+    /// The keys of the first `count` rows.
+    pub fn keys(self, read: &ReadTransaction, count: usize) -> Result<Vec<Bytes>, StorageError> {
+        let Some(table) = existing(read, self.rows())? else {
+            return Ok(Vec::new());
+        };
+        let rows = table.range::<&[u8]>(..)?.take(count);
+        let keys = rows.map(|row| row.map(|(key, _)| Bytes::copy_from_slice(key.value())));
+        Ok(keys.collect::<Result<_, _>>()?)
+    }
+
     /// Stores a row, or removes it.
     pub fn put(
         self,

@@ -18,6 +18,8 @@ mod saga;
 mod saga_records;
 mod sagas;
 #[doc(hidden)]
+pub mod segments;
+#[doc(hidden)]
 pub mod shelf;
 
 pub use branch::{decode_branch, encode_branch};

@@ -26,7 +26,7 @@ storage:
   size: 10Gi
   className: ""
 
-# Of each replica. With a million outcomes, which is its default limit, a replica peaks at 770 MB.
+# Of each replica. With a million outcomes and under full load, a replica peaks at 390 MB.
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 2Gi }
@@ -145,6 +145,7 @@ backup:
   schedule: "7 * * * *"
   # A claim of your own. Default: the chart makes NAME-backup, which outlives the release.
   existingClaim: ""
+  # A backup needs up to 75 MB for each million commits in an hour. Leave room for four.
   storage:
     size: 1Gi
     className: ""

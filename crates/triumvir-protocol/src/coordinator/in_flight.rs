@@ -289,7 +289,7 @@ impl InFlight {
     }
 
     /// An Abort or End record was applied, so this transaction has ended.
-    pub(super) fn on_ended(&mut self, txn: TxnId, ended: &Ended, out: &mut CoordinatorOutputs) {
+    pub(super) fn on_ended(&mut self, txn: TxnId, ended: Ended, out: &mut CoordinatorOutputs) {
         match ended.outcome {
             Decision::Commit => {
                 if !matches!(self.state, InFlightState::Committed { .. }) {

@@ -96,7 +96,7 @@ impl Reply {
         Self::Aborted(reason.map_or(AbortCause::Unexplained, AbortCause::Recorded))
     }
 
-    pub(crate) fn ended(ended: &Ended) -> Self {
+    pub(crate) fn ended(ended: Ended) -> Self {
         match ended.outcome {
             Decision::Commit => Self::Committed {
                 results: BTreeMap::new(),

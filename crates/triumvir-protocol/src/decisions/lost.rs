@@ -3,9 +3,7 @@
 //! The log of a lost cluster may have recorded more than its last known state says. So a restored cluster keeps quiet
 //! about older transactions: it only tells the outcomes in that state. Participants end the others among themselves.
 
-use std::collections::BTreeMap;
-
-use super::{Decisions, Effect, Ended, RecordState};
+use super::{Decisions, Effect, Ended, Outcomes, RecordState};
 use crate::coordinator::record_decides;
 use crate::{AbortReason, Decision, Digest, Horizon, TxnId};
 
@@ -21,7 +19,7 @@ pub struct Past {
     /// restore.
     pub bound: Horizon,
     /// The outcomes that are known.
-    pub outcomes: BTreeMap<TxnId, Ended>,
+    pub outcomes: Outcomes,
 }
 
 impl Decisions {
@@ -31,8 +29,7 @@ impl Decisions {
         self.lose_sagas();
         if std::mem::take(&mut self.went_back) {
             // It may have aborted what it had committed before it went back.
-            self.ended
-                .retain(|_, ended| ended.outcome == Decision::Commit);
+            self.ended.retain(|ended| ended.outcome == Decision::Commit);
         }
         if !self.rules.open_restored() {
             // A YES voter also takes part in the decision of the others, so their outcome is not known.

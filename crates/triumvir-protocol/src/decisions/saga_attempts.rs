@@ -126,7 +126,7 @@ impl Decisions {
 
     /// Whether `txn` has committed without parts.
     pub fn is_committed_without_parts(&self, txn: TxnId) -> bool {
-        self.record_state(txn) == RecordState::Ended(&Ended::committed(NO_PARTS))
+        self.record_state(txn) == RecordState::Ended(Ended::committed(NO_PARTS))
     }
 
     fn note_trail(&mut self, txn: TxnId, then: &Then) -> Option<()> {

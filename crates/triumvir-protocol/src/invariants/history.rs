@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Stored, View};
 use crate::{
     Accepted, Answer, Ballot, Branch, BranchState, Decision, Digest, Ended, Horizon, Mode, Open,
-    ParticipantId, Reply, Terms, TxnId,
+    Outcomes, ParticipantId, Reply, Terms, TxnId,
 };
 
 /// A vote that was durable at some time.
@@ -107,11 +107,11 @@ impl History {
                 self.records.entry(txn).or_insert(record);
                 self.accept((txn, open.terms.digest), COORDINATOR, open.accepted);
             }
-            for (&txn, ended) in decisions.ended() {
-                self.ended.entry(txn).or_insert(*ended);
+            for (txn, ended) in decisions.ended().iter() {
+                self.ended.entry(txn).or_insert(ended);
             }
         }
-        let kept = |ended: &BTreeMap<TxnId, Ended>| ended.keys().copied().collect();
+        let kept = |ended: &Outcomes| ended.iter().map(|(txn, _)| txn).collect();
         let logs = view.decisions.iter();
         let logs = logs.map(|log| (log.open().clone(), kept(log.ended())));
         self.logs = logs.collect();

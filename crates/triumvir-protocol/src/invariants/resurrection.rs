@@ -6,8 +6,9 @@ use super::{History, Verdict, View, Violation};
 pub(super) fn check(history: &History, view: &View<'_>) -> Verdict {
     for (decisions, (open, ended)) in view.decisions.iter().zip(&history.logs) {
         let horizon = decisions.horizon();
-        let records = decisions.open().range(..=horizon.0).map(|(txn, _)| txn);
-        let mut records = records.chain(decisions.ended().range(..=horizon.0).map(|(txn, _)| txn));
+        let records = decisions.open().range(..=horizon.0).map(|(txn, _)| *txn);
+        let outcomes = decisions.ended().iter().map(|(txn, _)| txn);
+        let mut records = records.chain(outcomes.take_while(|txn| horizon.covers(*txn)));
         if let Some(txn) = records.find(|txn| !open.contains_key(txn) && !ended.contains(txn)) {
             let detail = format!("{txn} gets a record below {horizon:?}");
             return Err(Violation::new("no resurrection", detail));

@@ -40,8 +40,8 @@ pub(super) fn check(history: &History, view: &View<'_>) -> Verdict {
                 return Err(Violation::new("stability", detail));
             }
         }
-        for (txn, ended) in decisions.ended() {
-            if history.ended.get(txn).is_some_and(|old| old != ended) {
+        for (txn, ended) in decisions.ended().iter() {
+            if history.ended.get(&txn).is_some_and(|old| *old != ended) {
                 let detail = format!("{txn}: the log has a second outcome, {ended:?}");
                 return Err(Violation::new("stability", detail));
             }

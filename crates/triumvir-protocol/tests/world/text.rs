@@ -256,10 +256,11 @@ impl World {
                 replica.applied,
                 self.txn(state.horizon().0)
             ));
-            for txn in state.open().keys().chain(state.ended().keys()) {
+            let ended = state.ended().iter().map(|(txn, _)| txn);
+            for txn in state.open().keys().copied().chain(ended) {
                 lines.push(format!(
                     "  {}",
-                    self.record_state(*txn, state.record_state(*txn))
+                    self.record_state(txn, state.record_state(txn))
                 ));
             }
             for (txn, digest, phase) in replica.coordinator.iter().flat_map(|c| c.in_flight()) {

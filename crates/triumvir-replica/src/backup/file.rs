@@ -1,6 +1,7 @@
 //! The format of backup files: see the message `Backup` in `proto/triumvir/v1/storage.proto`.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use futures::{Stream, TryStreamExt as _, stream};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use triumvir_wire::v1;
@@ -8,6 +9,9 @@ use triumvir_wire::v1;
 const MAGIC: &[u8; 8] = b"TVBACKUP";
 const FORMAT: u32 = 1;
 const CHECKSUM_BYTES: usize = 32;
+/// What precedes the length of `Backup.rows`: its field number and its wire type.
+const ROWS_KEY: u8 = 5 << 3 | 2;
+const PIECE_BYTES: usize = 1 << 20;
 
 /// Why a file is no backup that this program can read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -25,14 +29,38 @@ pub enum BackupFileError {
     Damaged,
 }
 
-pub(crate) fn encode(backup: &v1::Backup) -> Bytes {
-    let mut file = BytesMut::with_capacity(backup.encoded_len() + 64);
-    file.put_slice(MAGIC);
-    file.put_u32(FORMAT);
-    backup.encode_raw(&mut file);
-    let checksum = Sha256::digest(&file);
-    file.put_slice(&checksum);
-    file.freeze()
+/// The beginning of a file: all of `backup`, which has no rows, and what announces `rows_bytes` of them.
+pub(crate) fn head(backup: &v1::Backup, rows_bytes: usize) -> Bytes {
+    let mut head = BytesMut::with_capacity(backup.encoded_len() + 64);
+    head.put_slice(MAGIC);
+    head.put_u32(FORMAT);
+    backup.encode_raw(&mut head);
+    if rows_bytes > 0 {
+        head.put_u8(ROWS_KEY);
+        prost::encode_length_delimiter(rows_bytes, &mut head).expect("the buffer grows");
+    }
+    head.freeze()
+}
+
+/// The whole file, in pieces of at most [`PIECE_BYTES`]. After an error, it has no checksum.
+pub(crate) fn pieces<E>(
+    head: Bytes,
+    rows: impl Stream<Item = Result<Bytes, E>> + Unpin,
+) -> impl Stream<Item = Result<Bytes, E>> {
+    stream::try_unfold(Some((head, rows, Sha256::new())), |rest| async {
+        let Some((mut next, mut rows, mut hash)) = rest else {
+            return Ok(None);
+        };
+        if next.is_empty() {
+            match rows.try_next().await? {
+                Some(pack) => next = pack,
+                None => return Ok(Some((Bytes::copy_from_slice(&hash.finalize()), None))),
+            }
+        }
+        let piece = next.split_to(next.len().min(PIECE_BYTES));
+        hash.update(&piece);
+        Ok(Some((piece, Some((next, rows, hash)))))
+    })
 }
 
 pub(crate) fn decode(file: &Bytes) -> Result<v1::Backup, BackupFileError> {
@@ -58,17 +86,19 @@ pub(crate) fn decode(file: &Bytes) -> Result<v1::Backup, BackupFileError> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_backup_is_read_back_and_a_damaged_one_is_refused() {
+    #[tokio::test]
+    async fn a_backup_is_read_back_and_a_damaged_one_is_refused() {
         let backup = v1::Backup {
             cluster: "shop".to_owned(),
             at_millis: 7,
             meta: Some(v1::RaftSnapshotMeta::default()),
             state: Bytes::from_static(b"state"),
-            rows: Bytes::from_static(b"rows"),
+            rows: Bytes::new(),
         };
-        let file = encode(&backup);
-        assert_eq!(decode(&file), Ok(backup));
+        let rows = stream::iter(["ro", "ws"].map(|pack| Ok::<_, ()>(Bytes::from(pack))));
+        let file: Vec<_> = pieces(head(&backup, 4), rows).try_collect().await.unwrap();
+        let (file, rows) = (Bytes::from(file.concat()), Bytes::from("rows"));
+        assert_eq!(decode(&file), Ok(v1::Backup { rows, ..backup }));
         for cut in 0..file.len() {
             assert!(decode(&file.slice(..cut)).is_err());
             let mut damaged = file.to_vec();

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use triumvir_wire::versions::{RESTORE_LEVEL, feature_level_max};
 use uuid::{NoContext, Timestamp, Uuid};
 
 use crate::backup::file::{self, BackupFileError};
-use crate::shelf::SagaShelf;
+use crate::shelf::{self, SegmentRows};
 use crate::time::clock::own_millis;
 
 /// The highest id of a first replica. All ids below it count as used.
@@ -185,8 +184,7 @@ impl LastState {
             Some((_, state)) => decode_decisions(state, rules)?,
             None => Decisions::new(rules),
         };
-        let shelf = SagaShelf(std::mem::take(&mut saved.shelf));
-        decisions.sagas_mut().use_shelf(Arc::new(shelf));
+        shelf::attach(&mut decisions, &saved.shelf);
         for entry in std::mem::take(&mut saved.entries) {
             for record in decode_records(entry.data)? {
                 decisions.apply(entry.index, record);
@@ -252,7 +250,7 @@ impl LastState {
     pub fn newest_millis(&self) -> Option<u64> {
         let (open, ended) = (self.decisions.open(), self.decisions.ended());
         let newest = open.last_key_value().map(|(txn, _)| *txn);
-        let newest = newest.max(ended.last_key_value().map(|(txn, _)| *txn));
+        let newest = newest.max(ended.newest());
         newest.map(TxnId::millis)
     }
 
@@ -338,6 +336,8 @@ impl LastState {
             index,
             used: self.saved.used.into_iter().chain(1..=new.replica).collect(),
             state: encode_decisions(&self.decisions).into(),
+            // All sagas are in the state now, and the order of the commits is lost.
+            rows: SegmentRows::new(self.saved.shelf).copy_outcomes(&self.decisions),
         };
         (until, founder)
     }
@@ -408,13 +408,4 @@ pub fn cluster_of_backup(file: &Bytes) -> Result<(String, Option<String>), Recov
     let backup = file::decode(file)?;
     let id = decode_decisions(backup.state, Rules::of_this_process())?.cluster();
     Ok((backup.cluster, id.map(|id| id.to_string())))
-}
-
-/// The content of a backup file with this state.
-pub(crate) fn backup(cluster: &str, saved: triumvir_wire::v1::Backup) -> Bytes {
-    file::encode(&triumvir_wire::v1::Backup {
-        cluster: cluster.to_owned(),
-        at_millis: own_millis(),
-        ..saved
-    })
 }

@@ -87,8 +87,8 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub retention: Duration,
     /// The maximum number of outcomes that are kept. If there are more, the oldest ones are forgotten
-    /// before the retention time has passed. This limits the memory that replicas and participants need.
-    pub outcomes_max: usize,
+    /// before the retention time has passed. If it is not set, that depends on who keeps them in memory.
+    pub outcomes_max: Option<usize>,
     /// How far the timestamp in a transaction id may be ahead of this replica's clock.
     #[serde(with = "humantime_serde")]
     pub future_max: Duration,
@@ -197,7 +197,7 @@ impl Default for Config {
             resend: Duration::from_millis(500),
             resend_max: Duration::from_secs(5),
             retention: Duration::from_secs(3600),
-            outcomes_max: 1_000_000,
+            outcomes_max: None,
             future_max: Duration::from_secs(300),
             inflight_max: 4096,
             open_max: 100_000,
@@ -310,7 +310,7 @@ impl Config {
             return wrong(&format!("{name} must be greater than zero"));
         }
         let none = [
-            ("outcomes_max", self.outcomes_max),
+            ("outcomes_max", self.outcomes_max.unwrap_or(1)),
             ("inflight_max", self.inflight_max),
             ("open_max", self.open_max),
             ("owed_max", self.owed_max),

@@ -10,7 +10,7 @@ const PAGE_MAX: usize = 1000;
 /// The place of `after` in the order of commits, or of the last commit.
 pub(super) fn find_commit(decisions: &Decisions, after: Option<TxnId>) -> CommitPlace {
     let commits = decisions.commits();
-    let last = || commits.kept().back().copied().unwrap_or_default();
+    let last = || commits.latest(1).next().unwrap_or_default();
     let txn = after.unwrap_or_else(last);
     match commits.position(txn) {
         Some(position) => CommitPlace::Found { position, txn },

@@ -124,8 +124,8 @@ impl ClusterClock {
     /// Notes which ids the replicated state knows.
     pub(crate) fn on_applied(&self, state: &Decisions) {
         let horizon = state.horizon().0;
-        let (open, ended) = (state.open().keys(), state.ended().keys());
-        let newest = open.last().max(ended.last()).copied();
+        let open = state.open().keys().next_back().copied();
+        let newest = open.max(state.ended().newest());
         let newest = newest.unwrap_or_default().max(horizon);
         self.horizon.store(horizon.millis(), Ordering::Relaxed);
         self.newest.store(newest.millis(), Ordering::Relaxed);

@@ -1,5 +1,5 @@
 //! The horizon: transaction ids up to it are over, and their outcomes are forgotten, except those whose
-//! record has not ended. Forgetting them limits the memory that replicas and participants need.
+//! record has not ended. Forgetting them limits the memory and disk that replicas and participants need.
 //!
 //! How it moves: the leader knows the cluster's time ([`crate::time::clock`]) and proposes a new horizon from it
 //! ([`propose`]). When the record is applied, every replica forgets the outcomes up to the new horizon
@@ -10,12 +10,18 @@
 use std::time::{Duration, Instant};
 
 use triumvir_protocol::{Coordinator, CoordinatorOutputs, Decisions, RecordState, TxnId};
+use triumvir_wire::versions::SEGMENT_LEVEL;
 
 use crate::Config;
 
 /// How far the time of [`Steady`] stays behind during the first period. All clocks may have been wrong since the
 /// start, for example by the time zone.
 const DOUBT_MILLIS: u64 = 86_400_000;
+
+/// Without `outcomes_max`, so many outcomes are kept. That is an hour at 3,333 commits a second.
+const ON_DISK_MAX: usize = 12_000_000;
+/// Without `outcomes_max`, no process is made to keep more transactions than this in memory.
+const IN_MEMORY_MAX: usize = 1_000_000;
 
 /// The earliest of the medians of a while: at least of the last `period`, at most of twice that. If all clocks
 /// jump ahead, it follows only when they have stayed there for that long.
@@ -62,15 +68,14 @@ pub(crate) fn propose(
 ) {
     let retention = u64::try_from(config.retention.as_millis()).unwrap_or(u64::MAX);
     let expired = TxnId::at_millis(steady_millis.saturating_sub(retention)).before();
-    let ended = decisions.ended();
-    let excess = ended.len().saturating_sub(config.outcomes_max);
     // Outcomes below the present horizon belong to records that were still open when the horizon passed
     // them. To forget these outcomes, it is enough to move the horizon by one id.
     let lowest = decisions.horizon().0.after();
-    let last_in_excess = excess
-        .checked_sub(1)
-        .and_then(|last| ended.keys().nth(last))
-        .map(|last| lowest.max(*last));
+    let last_in_excess = match config.outcomes_max {
+        Some(max) => last_in_excess(decisions, max),
+        None => last_in_excess(decisions, ON_DISK_MAX).max(last_to_fit(decisions, IN_MEMORY_MAX)),
+    };
+    let last_in_excess = last_in_excess.map(|last| lowest.max(last));
     let wanted = expired.max(last_in_excess.unwrap_or_default());
     let unrecorded = coordinator
         .in_flight()
@@ -80,10 +85,35 @@ pub(crate) fn propose(
     coordinator.propose_horizon(decisions, wanted, out);
 }
 
+/// The bound above which `max` outcomes stay, if there are more.
+fn last_in_excess(decisions: &Decisions, max: usize) -> Option<TxnId> {
+    let ended = decisions.ended();
+    ended.bound_of_oldest(ended.len().saturating_sub(max))
+}
+
+/// The bound above which `max` outcomes stay, if somebody would otherwise have more transactions in memory. That can be a
+/// replica below [`SEGMENT_LEVEL`], a participant with a data directory, or the record of an outside resource.
+fn last_to_fit(decisions: &Decisions, max: usize) -> Option<TxnId> {
+    let last = last_in_excess(decisions, max)?;
+    // A new participant has none of the earlier branches, and the log may not say yet that its journal is in a database.
+    let has_too_many = decisions.participants().iter().any(|(id, known)| {
+        known.is_current()
+            && !decisions.journals().contains_key(id)
+            && known.name_since_millis <= last.millis()
+    });
+    let resources = decisions.outside().resources.values();
+    let mut confirmed = resources.map(|resource| resource.confirmed.len());
+    let is_full = has_too_many
+        || decisions.feature_level() < SEGMENT_LEVEL
+        || confirmed.any(|count| count >= max);
+    is_full.then_some(last)
+}
+
 #[cfg(test)]
 mod tests {
     use triumvir_protocol::{
-        Caller, Horizon, Limits, Mode, ParticipantId, Record, Rules, Submission, Terms,
+        Caller, DiskId, Horizon, Incarnation, Limits, Mode, ParticipantId, ParticipantKind, Record,
+        Register, Rules, Submission, Terms,
     };
 
     use super::*;
@@ -125,7 +155,7 @@ mod tests {
     /// The horizon that the leader proposes. All ids are within the retention.
     fn proposed(decisions: &Decisions, coordinator: &mut Coordinator) -> Option<TxnId> {
         let config = Config {
-            outcomes_max: OUTCOMES_MAX,
+            outcomes_max: Some(OUTCOMES_MAX),
             ..Config::default()
         };
         let mut out = CoordinatorOutputs::default();
@@ -172,6 +202,35 @@ mod tests {
         let next = proposed(&decisions, &mut coordinator).expect("the horizon moves");
         decisions.apply(10, Record::Horizon(Horizon(next)));
         assert_eq!((next, decisions.ended().len()), (horizon.after(), 0));
+    }
+
+    #[test]
+    fn few_outcomes_are_kept_while_somebody_has_them_in_memory() {
+        let register = |decisions: &mut Decisions, name: &str, at_millis: u64| {
+            let register = Register {
+                name: name.into(),
+                disk: DiskId(at_millis.into()),
+                previous: Incarnation(0),
+                nonce: 1,
+                replace: false,
+                id: None,
+                address: "a:1".into(),
+                kind: ParticipantKind::default(),
+                at_millis,
+            };
+            decisions.apply(9, Record::Register(register));
+            decisions.participant(name).unwrap()
+        };
+        let (mut decisions, _) = leader(0, 9);
+        let cut = Some(TxnId::at_millis(7));
+        assert_eq!(last_to_fit(&decisions, 2), cut);
+        decisions.apply(9, Record::FeatureLevel(SEGMENT_LEVEL));
+        register(&mut decisions, "new", 8);
+        assert_eq!(last_to_fit(&decisions, 2), None);
+        let old = register(&mut decisions, "old", 1);
+        assert_eq!(last_to_fit(&decisions, 2), cut);
+        decisions.apply(9, Record::Confirmed([(old, 1)].into()));
+        assert_eq!(last_to_fit(&decisions, 2), None);
     }
 
     #[test]

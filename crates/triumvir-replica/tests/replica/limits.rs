@@ -250,7 +250,7 @@ async fn ids_older_than_the_retention_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn at_most_outcomes_max_outcomes_are_kept() {
-    let cluster = Cluster::start(|config| config.outcomes_max = 5).await;
+    let cluster = Cluster::start(|config| config.outcomes_max = Some(5)).await;
     let _a = FakeParticipant::start(&cluster, "a").await;
     let replica = &cluster.replicas[cluster.leader().await];
     for _ in 0..20 {

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use triumvir_storage::{Database, Limits, Options, Writer};
 
 use crate::applied_members::AppliedMembers;
+use crate::catch_up::CatchUp;
 use crate::log_store::LogStore;
 use crate::machine::{MachineEvent, MachineProxy};
 use crate::snapshots::Snapshots;
@@ -29,7 +30,12 @@ impl StoreBuilder<TypeConfig, LogStore, MachineProxy, (TempDir, Database)> for B
         Ok((
             (folder, database),
             log,
-            MachineProxy::new(events, snapshots, AppliedMembers::default()),
+            MachineProxy::new(
+                events,
+                snapshots,
+                AppliedMembers::default(),
+                CatchUp::default(),
+            ),
         ))
     }
 }

@@ -306,7 +306,7 @@ impl Disk {
 /// What the invariants need of the replicated state to judge `txn`.
 fn only(txn: TxnId, all: &Decisions) -> Decisions {
     let open = all.open().get(&txn).map(|open| (txn, open.clone()));
-    let ended = all.ended().get(&txn).map(|ended| (txn, *ended));
+    let ended = all.ended().get(txn).map(|ended| (txn, ended));
     let removed = all.participants().iter().filter(|(_, known)| known.removed);
     Decisions::restore(
         Rules::default(),

@@ -31,8 +31,12 @@ impl Split {
         if node != self.replica {
             return;
         }
-        for (txn, ended) in decisions.ended().iter().chain(&decisions.past().outcomes) {
-            self.note(*txn, None, ended.outcome);
+        for (txn, ended) in decisions
+            .ended()
+            .iter()
+            .chain(decisions.past().outcomes.iter())
+        {
+            self.note(txn, None, ended.outcome);
         }
         let known = decisions.participants().iter();
         let removed = known.filter(|(_, known)| known.removed);

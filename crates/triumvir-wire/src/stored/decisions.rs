@@ -1,16 +1,14 @@
 //! Conversion of the replicated state, the content of a snapshot.
 
-use std::collections::BTreeMap;
-
 use bytes::{Buf, Bytes};
 use prost::Message as _;
 use triumvir_protocol::{
     ClusterId, Commits, Decisions, Ended, EndedOtherwise, Epoch, Incarnation, Lineage, Open,
-    ParticipantId, Past, Record, Registration, ReplicaId, Rules, Stretch, TxnId,
+    Outcomes, ParticipantId, Past, Record, Registration, ReplicaId, Rules, Stretch, TxnId,
 };
 
 use super::records::{journals, journals_wire};
-use super::{StoredError, decode, losses, numbers, outside, sagas, set};
+use super::{StoredError, decode, losses, numbers, outside, sagas, segments, set};
 use crate::message::{accepted, decision, decision_wire};
 use crate::v1::coordinator_state as state;
 use crate::{WireError, ids, v1};
@@ -47,8 +45,6 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
                 how: how.to_string(),
             })
     });
-    let commits = decisions.commits().kept().iter();
-    let commits = commits.flat_map(|txn| txn.as_u128().to_be_bytes());
     let drains = decisions.drains().iter().map(|(name, drain)| v1::Drain {
         name: name.to_string(),
         drained: drain.drained,
@@ -56,7 +52,8 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
     });
     let stored = v1::CoordinatorState {
         open: open.collect(),
-        ended: ended_wire(decisions.ended()),
+        ended: outcomes_wire(decisions.ended()),
+        ended_segments: segments::wire(decisions.ended().segments()),
         horizon: ids::horizon_bytes(decisions.horizon()),
         epoch: decisions.epoch().0,
         leader: decisions.leader().map(|replica| replica.0),
@@ -64,17 +61,14 @@ pub fn encode_decisions(decisions: &Decisions) -> Vec<u8> {
         ended_otherwise: ended_otherwise.collect(),
         feature_level: decisions.feature_level(),
         audit: decisions.audit().iter().map(Into::into).collect(),
-        commits: commits.collect::<Vec<u8>>().into(),
+        commits: segments::txns_wire(decisions.commits().unshelved()),
+        commit_segments: segments::wire(decisions.commits().segments()),
         commits_forgotten: decisions.commits().forgotten(),
         failed: decisions.failed().iter().map(Into::into).collect(),
         drains: drains.collect(),
         losses: losses::open_wire(decisions.losses()),
         acknowledged: losses::acknowledged_wire(decisions.losses()),
-        past: (*decisions.past() != Past::default()).then(|| state::Past {
-            bound: ids::horizon_bytes(decisions.past().bound),
-            outcomes: ended_wire(&decisions.past().outcomes),
-            restored: ids::horizon_bytes(decisions.past().restored),
-        }),
+        past: (*decisions.past() != Past::default()).then(|| past_wire(decisions.past())),
         lineage: decisions.lineage().map(lineage_wire),
         journals: journals_wire(decisions.journals().clone().into_iter()),
         outside: outside::state_wire(decisions.outside()),
@@ -100,14 +94,30 @@ fn lineage(stored: state::Lineage) -> Result<Lineage, WireError> {
     })
 }
 
-fn ended_wire(ended: &BTreeMap<TxnId, Ended>) -> Vec<state::Ended> {
-    let ended = ended.iter().map(|(txn, ended)| state::Ended {
-        txn: ids::txn_bytes(*txn),
+fn past_wire(past: &Past) -> state::Past {
+    state::Past {
+        bound: ids::horizon_bytes(past.bound),
+        outcomes: outcomes_wire(&past.outcomes),
+        restored: ids::horizon_bytes(past.restored),
+        segments: segments::wire(past.outcomes.segments()),
+    }
+}
+
+fn outcomes_wire(outcomes: &Outcomes) -> Vec<state::Ended> {
+    let outcomes = outcomes.unshelved().map(|(txn, ended)| state::Ended {
+        txn: ids::txn_bytes(txn),
+        ..ended_wire(&ended)
+    });
+    outcomes.collect()
+}
+
+pub(super) fn ended_wire(ended: &Ended) -> state::Ended {
+    state::Ended {
+        txn: Bytes::new(),
         digest: ended.digest.map(ids::digest_bytes),
         outcome: decision_wire(ended.outcome),
         reason: ended.reason.map(Into::into),
-    });
-    ended.collect()
+    }
 }
 
 /// Decodes a snapshot of the replicated state.
@@ -118,7 +128,7 @@ fn ended_wire(ended: &BTreeMap<TxnId, Ended>) -> Vec<state::Ended> {
 pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, StoredError> {
     let stored: v1::CoordinatorState = decode(bytes)?;
     let open = stored.open.into_iter().map(open);
-    let ended = stored.ended.into_iter().map(ended);
+    let ended = outcomes(stored.ended, &stored.ended_segments)?;
     let participants = stored.participants.into_iter().map(registration);
     let mut ended_otherwise = EndedOtherwise::new();
     for branch in stored.ended_otherwise {
@@ -126,13 +136,15 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
         let branches = ended_otherwise.entry(txn).or_default();
         branches.insert(ParticipantId(branch.participant), branch.how.into());
     }
-    let commits = stored.commits.chunks(16);
-    let commits = commits.map(|txn| ids::txn("commits", txn));
-    let commits = Commits::restore(stored.commits_forgotten, commits.collect::<Result<_, _>>()?);
+    let commits = Commits::restore(
+        stored.commits_forgotten,
+        segments::read(&stored.commit_segments)?,
+        segments::txns(&stored.commits).collect::<Result<_, _>>()?,
+    );
     let mut decisions = Decisions::restore(
         rules,
         open.collect::<Result<_, _>>()?,
-        (ended.collect::<Result<_, _>>()?, commits),
+        (ended, commits),
         ids::horizon("horizon", &stored.horizon)?,
         (Epoch(stored.epoch), stored.leader.map(ReplicaId)),
         participants.collect::<Result<_, _>>()?,
@@ -163,10 +175,9 @@ pub fn decode_decisions(bytes: impl Buf, rules: Rules) -> Result<Decisions, Stor
     let Some(past) = stored.past else {
         return Ok(decisions);
     };
-    let outcomes = past.outcomes.into_iter().map(self::ended);
     Ok(decisions.with_past(Past {
         bound: ids::horizon("past.bound", &past.bound)?,
-        outcomes: outcomes.collect::<Result<_, _>>()?,
+        outcomes: outcomes(past.outcomes, &past.segments)?,
         restored: ids::horizon("past.restored", &past.restored)?,
     }))
 }
@@ -180,14 +191,19 @@ fn open(stored: state::Open) -> Result<(TxnId, Open), WireError> {
     Ok((ids::txn("open.txn", &stored.txn)?, open))
 }
 
-fn ended(stored: state::Ended) -> Result<(TxnId, Ended), WireError> {
+fn outcomes(stored: Vec<state::Ended>, shelved: &[state::Segment]) -> Result<Outcomes, WireError> {
+    let outcome = |one: state::Ended| Ok((ids::txn("ended.txn", &one.txn)?, ended(one)?));
+    let outcomes: Result<Outcomes, WireError> = stored.into_iter().map(outcome).collect();
+    Ok(outcomes?.with_segments(segments::read(shelved)?))
+}
+
+pub(super) fn ended(stored: state::Ended) -> Result<Ended, WireError> {
     let digest = |digest: Bytes| ids::digest("ended.digest", &digest);
-    let ended = Ended {
+    Ok(Ended {
         digest: stored.digest.map(digest).transpose()?,
         outcome: decision("ended.outcome", stored.outcome)?,
         reason: stored.reason.map(TryInto::try_into).transpose()?,
-    };
-    Ok((ids::txn("ended.txn", &stored.txn)?, ended))
+    })
 }
 
 fn registration(stored: state::Registration) -> Result<(ParticipantId, Registration), WireError> {

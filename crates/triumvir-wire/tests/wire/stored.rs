@@ -6,7 +6,8 @@ use triumvir_protocol::{
     Digest, DiskId, Effect, Failed, Horizon, Incarnation, Mode, NoReason, ParticipantId,
     ParticipantKind, Record, Register, ReplicaId, Revocation, Revoked, Rules, Terms, TxnId,
 };
-use triumvir_protocol::{Claim, Confirmation, OutsideRecord};
+use triumvir_protocol::{Claim, Confirmation, OutsideRecord, Segments};
+use triumvir_wire::stored::segments::Stored;
 use triumvir_wire::stored::{
     StoredError, decode_branch, decode_decisions, decode_records, encode_branch, encode_decisions,
     encode_records,
@@ -343,6 +344,46 @@ fn revocations_are_read_back_and_their_version_only_rises() {
     );
 }
 
+/// A state whose oldest outcomes and commits are on the shelf, and the keys and values of those rows.
+fn level_13() -> (Decisions, Vec<u8>) {
+    fn rows<T: Stored + PartialEq + std::fmt::Debug>(segments: &Segments<T>) -> Vec<u8> {
+        let row = |(number, items): (u64, &[T])| {
+            assert_eq!(*T::decode(T::encode(items)).unwrap(), *items);
+            assert_eq!(T::number(&T::key(number)), Some(number));
+            [T::key(number), T::encode(items)].concat()
+        };
+        segments.planned().flat_map(row).collect()
+    }
+    let mut state = Decisions::default();
+    for number in 1..=14 {
+        let (txn, voters) = (TxnId::at_millis(number), [ParticipantId(1)].into());
+        let terms = terms(Mode::ThreePhase);
+        let outcome = [Decision::Commit, Decision::Abort][usize::from(number == 2)];
+        state.apply(number, Record::PreCommit { txn, terms, voters });
+        state.apply(number, Record::End { txn, outcome });
+        if number == 7 {
+            state.restore_after_loss(Horizon(txn));
+        }
+    }
+    state.seal(3);
+    state.plan_segments();
+    let rows = [
+        rows(state.past().outcomes.segments()),
+        rows(state.ended().segments()),
+        rows(state.commits().segments()),
+    ];
+    state.on_segments_written();
+    (state, rows.concat())
+}
+
+#[test]
+fn shelved_segments_are_read_back() {
+    let (state, _) = level_13();
+    assert_eq!(state.ended().unshelved().count(), 4);
+    let read = decode_decisions(&*encode_decisions(&state), Rules::default()).unwrap();
+    assert_eq!(read, state);
+}
+
 /// One line for each stored value: its name, and its bytes as hexadecimal digits.
 const FORMAT: &str = include_str!("stored.txt");
 
@@ -379,6 +420,8 @@ fn the_formats_are_fixed() {
         format!("level-11-state {}", hex(encode_decisions(&level_11().1))),
         format!("level-12 {}", hex(encode_records(&level_12().0))),
         format!("level-12-state {}", hex(encode_decisions(&level_12().1))),
+        format!("level-13-state {}", hex(encode_decisions(&level_13().0))),
+        format!("level-13-shelf {}", hex(level_13().1)),
     ];
     lines.extend(
         branches()

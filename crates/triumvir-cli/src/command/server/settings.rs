@@ -105,7 +105,7 @@ const KEYS: &[Key] = &[
     key("resend", Kind::Time, "TIME", "How long the leader waits for a response before it resends a message"),
     key("resend_max", Kind::Time, "TIME", "The maximum time between two attempts to send a message"),
     key("retention", Kind::Time, "TIME", "How long the cluster keeps the outcome of a transaction. After this time the transaction id has expired"),
-    key("outcomes_max", Kind::Number, "N", "The maximum number of outcomes that the cluster keeps. If there are more, the oldest expire before the end of --retention"),
+    key("outcomes_max", Kind::Number, "N", "The maximum number of outcomes that the cluster keeps. If there are more, the oldest expire before the end of --retention [default: 12000000, or 1000000 where a participant with a data directory or an outside resource needs memory for each]"),
     key("future_max", Kind::Time, "TIME", "How far the time in a transaction id may be ahead of the cluster's time"),
     key("inflight_max", Kind::Number, "N", "The maximum number of transactions that are not decided yet"),
     key("open_max", Kind::Number, "N", "The maximum number of transactions that wait for participants to confirm the outcome"),

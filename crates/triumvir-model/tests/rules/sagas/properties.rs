@@ -146,8 +146,8 @@ pub(super) fn sometimes() -> Vec<Property<Run>> {
             state
                 .log
                 .ended()
-                .values()
-                .any(|ended| ended.reason == Some(AbortReason::Fenced))
+                .iter()
+                .any(|(_, ended)| ended.reason == Some(AbortReason::Fenced))
         }),
         sometimes(EXPIRED, |_, state| {
             let mut attempts = state.log.sagas().attempts().keys();
@@ -176,7 +176,7 @@ pub(super) fn sometimes() -> Vec<Property<Run>> {
             state.world.is_damaged && state.is(SagaState::Stuck)
         }),
         sometimes(REPLACED, |_, state| {
-            let is_aborted = state.log.ended().contains_key(&id(0));
+            let is_aborted = state.log.ended().get(id(0)).is_some();
             is_aborted && state.is(SagaState::Starting) && state.txns[0].client == Client::Commits
         }),
     ]

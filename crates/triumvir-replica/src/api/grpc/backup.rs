@@ -1,17 +1,15 @@
 //! `Backup`: the replicated state as the content of a backup file.
 
-use bytes::Bytes;
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use tonic::Status;
 use triumvir_wire::{ApiError, Code, v1};
 
 use crate::api::service::forward::status;
-use crate::backup::restore;
+use crate::backup::file;
 use crate::state::handle::Shared;
+use crate::time::clock::own_millis;
 
 pub(super) type Pieces = BoxStream<'static, Result<v1::BackupPiece, Status>>;
-
-const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) async fn pieces(shared: &Shared) -> Result<Pieces, Status> {
     let Some(log) = shared.log.get() else {
@@ -20,13 +18,15 @@ pub(super) async fn pieces(shared: &Shared) -> Result<Pieces, Status> {
     let saved = log.save().await;
     let saved =
         saved.map_err(|error| status(shared, ApiError::new(Code::Stopped, error.reason)))?;
-    let cluster = shared.config.cluster.clone();
-    let file = tokio::task::spawn_blocking(move || restore::backup(&cluster, saved)).await;
-    let file: Bytes = file.map_err(|error| Status::internal(error.to_string()))?;
-    let starts = (0..file.len()).step_by(PIECE_BYTES);
-    let piece = move |start| {
-        let content = file.slice(start..file.len().min(start + PIECE_BYTES));
-        Ok(v1::BackupPiece { content })
+    let backup = v1::Backup {
+        cluster: shared.config.cluster.clone(),
+        at_millis: own_millis(),
+        ..saved.backup
     };
-    Ok(stream::iter(starts.map(piece)).boxed())
+    let head = tokio::task::spawn_blocking(move || file::head(&backup, saved.rows_bytes)).await;
+    let head = head.map_err(|error| Status::internal(error.to_string()))?;
+    let pieces = file::pieces(head, saved.rows).map_ok(|content| v1::BackupPiece { content });
+    Ok(pieces
+        .map_err(|error| Status::unavailable(error.to_string()))
+        .boxed())
 }

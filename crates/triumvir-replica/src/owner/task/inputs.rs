@@ -375,7 +375,7 @@ impl Owner {
         // The applied log is the same everywhere, so any replica may report an ended transaction.
         if let RecordState::Ended(ended) = self.decisions.record_state(txn) {
             let _ = reply.send(Answered::Ended {
-                ended: *ended,
+                ended,
                 ended_otherwise: self.ended_otherwise(txn),
             });
             return None;

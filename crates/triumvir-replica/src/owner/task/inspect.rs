@@ -173,8 +173,8 @@ impl Owner {
                 .map(|(txn, _)| (*txn, None)),
         );
         if query.ended {
-            let ended = self.decisions.ended().range(range).take(most);
-            found.extend(ended.map(|(txn, _)| (*txn, None)));
+            let ended = self.decisions.ended().after(query.after).take(most);
+            found.extend(ended.map(|(txn, _)| (txn, None)));
         }
         if let Role::Leading(leading) = &self.role {
             let in_flight = leading
@@ -201,13 +201,12 @@ impl Owner {
 
     /// The latest commits that have ended and whose outcome is kept, oldest first.
     fn latest_commits(&self, limit: usize) -> v1::ListResponse {
-        let all = self.decisions.commits().kept();
-        let earlier = all.len().saturating_sub(limit);
-        let is_kept = |txn: &&TxnId| self.decisions.ended().contains_key(*txn);
-        let latest = all.range(earlier..).filter(is_kept);
+        let all = self.decisions.commits();
+        let is_kept = |txn: &TxnId| self.decisions.ended().get(*txn).is_some();
+        let latest = all.latest(limit).filter(is_kept);
         v1::ListResponse {
-            transactions: latest.map(|txn| self.summary(*txn, None)).collect(),
-            more: earlier > 0,
+            transactions: latest.map(|txn| self.summary(txn, None)).collect(),
+            more: all.last() - all.forgotten() > limit as u64,
             committed: true,
         }
     }

@@ -29,6 +29,7 @@ impl Owner {
                 }
                 self.publish_last_commit();
                 let _ = done.send(());
+                self.seal();
                 self.park_some();
             }
             MachineEvent::Snapshot { reply, shelf } => self.snapshot(reply, shelf),
@@ -44,7 +45,7 @@ impl Owner {
                 };
                 self.decisions = decode_decisions(state.clone(), self.rules).map_err(unreadable)?;
                 feature_level::check(self.decisions.feature_level())?;
-                self.on_installed(shelf);
+                self.on_installed(&shelf);
                 tracing::info!(index, bytes = state.len(), "installed a snapshot");
                 self.observe(index);
                 if self.role.epoch().is_some() {

@@ -1,18 +1,19 @@
-//! Writes the snapshots of the replicated state. With each, the waiting sagas go to the shelf, and then leave the memory.
-
-use std::sync::Arc;
+//! Writes the snapshots of the replicated state. With each, the waiting sagas and the sealed outcomes go to the shelf, and
+//! then leave the memory.
 
 use tokio::sync::oneshot;
 use triumvir_protocol::sagas::Parking;
 use triumvir_replication::{NewSnapshot, Shelf};
 use triumvir_wire::stored::encode_decisions;
-use triumvir_wire::versions::FLOW_LEVEL;
+use triumvir_wire::versions::{FLOW_LEVEL, SEGMENT_LEVEL};
 
 use super::Owner;
-use crate::shelf::SagaShelf;
+use crate::shelf::{self, SagaShelf, SegmentRows};
 
 /// So many sagas are dropped from memory between two other pieces of work.
 const PARKED_AT_ONCE: usize = 1000;
+/// So many outcomes or commits are in a segment at most. With one digest for all, its row nearly fills a page of 16 KiB.
+const SEGMENT_MAX: u64 = 900;
 
 /// The sagas of the last snapshot that are still in memory.
 #[derive(Default)]
@@ -26,11 +27,14 @@ impl Owner {
     /// Copies the state and encodes the copy on another thread.
     pub(super) fn snapshot(&mut self, reply: oneshot::Sender<NewSnapshot>, shelf: Shelf) {
         self.park(usize::MAX);
-        let (shelf, (shelved, written)) = (SagaShelf(shelf), oneshot::channel());
-        // Below that level, an earlier version may still get this snapshot.
+        let (shelved, written) = oneshot::channel();
+        shelf::attach(&mut self.decisions, &shelf);
+        // Below these levels, an earlier version may still get this snapshot.
+        if self.decisions.feature_level() >= SEGMENT_LEVEL {
+            self.decisions.plan_segments();
+        }
         let parks = self.decisions.feature_level() >= FLOW_LEVEL;
         let sagas = self.decisions.sagas_mut();
-        sagas.use_shelf(Arc::new(shelf.clone()));
         let parking = if parks {
             sagas.plan_parking()
         } else {
@@ -43,26 +47,37 @@ impl Owner {
         let indexes_starts =
             sagas.parked() + parking.len() > 0 && self.decisions.saga_rules().deploys;
         let (state, shelved) = (self.decisions.clone(), Some(shelved));
-        triumvir_storage::spawn_blocking(move || match shelf.changes(&parking, indexes_starts) {
-            Ok(changes) => {
-                let state = encode_decisions(&state).into();
-                let _ = reply.send(NewSnapshot {
-                    state,
-                    changes,
-                    shelved,
-                });
+        triumvir_storage::spawn_blocking(move || {
+            let sagas = SagaShelf(shelf.clone()).changes(&parking, indexes_starts);
+            let segments = SegmentRows::new(shelf).changes(&state);
+            match sagas.and_then(|sagas| Ok(segments?.into_iter().chain(sagas).collect())) {
+                Ok(changes) => {
+                    let state = encode_decisions(&state).into();
+                    let _ = reply.send(NewSnapshot {
+                        state,
+                        changes,
+                        shelved,
+                    });
+                }
+                // Without a reply, replication stops.
+                Err(error) => tracing::error!(%error, "cannot read the shelf"),
             }
-            // Without a reply, replication stops.
-            Err(error) => tracing::error!(%error, "cannot read the waiting sagas"),
         });
     }
 
     /// The state is that of another snapshot now.
-    pub(super) fn on_installed(&mut self, shelf: Shelf) {
+    pub(super) fn on_installed(&mut self, shelf: &Shelf) {
         self.shelving = Shelving::default();
-        self.decisions
-            .sagas_mut()
-            .use_shelf(Arc::new(SagaShelf(shelf)));
+        shelf::attach(&mut self.decisions, shelf);
+        self.seal();
+    }
+
+    /// Puts older outcomes into segments, which a snapshot need not copy. Where snapshots are frequent and outcomes are few,
+    /// the segments are smaller.
+    pub(super) fn seal(&mut self) {
+        let entries = self.config.raft.snapshot_every_entries;
+        let size = (entries / 10).max(self.decisions.ended().len() as u64 / 1000);
+        self.decisions.seal(size.clamp(1, SEGMENT_MAX) as usize);
     }
 
     /// The log still has the data of an erased saga, and would hand it to a new replica.
@@ -80,7 +95,12 @@ impl Owner {
 
     fn park(&mut self, count: usize) {
         let Shelving { parking, shelved } = &mut self.shelving;
-        shelved.take_if(|shelved| shelved.try_recv().is_ok());
+        if shelved
+            .take_if(|shelved| shelved.try_recv().is_ok())
+            .is_some()
+        {
+            self.decisions.on_segments_written();
+        }
         if shelved.is_none() && !parking.is_empty() {
             let last = parking.split_off(parking.len().saturating_sub(count));
             self.decisions.sagas_mut().park(last);

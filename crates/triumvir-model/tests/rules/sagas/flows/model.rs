@@ -237,7 +237,7 @@ impl Run {
         if state
             .log
             .ended()
-            .get(&txn)
+            .get(txn)
             .is_some_and(|ended| ended.outcome == Decision::Abort)
         {
             state.is_excused |= matches!(&then.goto, Some(Goto::Step(step)) if self.plans[saga].step(step).is_none());

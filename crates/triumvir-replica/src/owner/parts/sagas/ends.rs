@@ -197,7 +197,7 @@ pub(super) fn answer_result(cx: &Context<'_>, call: Commit, checked: Result<(), 
             if ended.outcome == Decision::Abort || cx.decisions.is_committed_without_parts(txn) =>
         {
             Answered::Ended {
-                ended: *ended,
+                ended,
                 ended_otherwise: Parts::new(),
             }
         }

@@ -1,4 +1,4 @@
-//! The waiting sagas on disk: joins the rows of the replicated log to the table of sagas.
+//! The waiting sagas on disk.
 
 use bytes::Bytes;
 use triumvir_protocol::TxnId;
@@ -6,21 +6,18 @@ use triumvir_protocol::sagas::{self, Parking, Saga, SagaName, Shelf as _};
 use triumvir_replication::{Change, Row, Shelf};
 use triumvir_wire::stored::shelf as rows;
 
+use super::{Read, certain};
+
 /// So many rows from before feature level 12 join the index of starts with one snapshot.
 const INDEXED_AT_ONCE: usize = 200_000;
 const PAGE: usize = 1000;
-
-type Read<T> = Result<T, Box<dyn std::error::Error>>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct SagaShelf(pub(crate) Shelf);
 
 impl SagaShelf {
     fn value(&self, key: &[u8]) -> Read<Option<Bytes>> {
-        let first = self.0.page(key, 1)?.pop();
-        Ok(first
-            .filter(|(found, _)| found == key)
-            .map(|(_, value)| value))
+        super::value(&self.0, key)
     }
 
     fn read(&self, name: &SagaName) -> Read<Option<Saga>> {
@@ -94,13 +91,6 @@ impl SagaShelf {
     fn page(&self, first: &[u8], count: usize) -> impl Iterator<Item = Row> + use<> {
         certain(self.0.page(first, count)).into_iter()
     }
-}
-
-/// Without the row, this replica would apply a record differently from the others.
-fn certain<T>(read: Result<T, impl std::fmt::Display>) -> T {
-    read.unwrap_or_else(|error| {
-        panic!("cannot read the waiting sagas from the data directory: {error}")
-    })
 }
 
 impl sagas::Shelf for SagaShelf {
