@@ -95,6 +95,8 @@ fn configure(job: &Job<'_>, container: &Value, config: &str) -> anyhow::Result<(
     let flag = arguments.iter().position(|argument| argument == "--config");
     let path = flag.and_then(|flag| arguments.get_mut(flag + 1));
     *path.context("it has no --config")? = file.display().to_string();
+    // The job that checks the settings has this flag already.
+    arguments.retain(|argument| argument != "--dump-config");
     let mut program = Command::new(job.program);
     program.env_clear().args(arguments).arg("--dump-config");
     for variable in container["env"].as_array().into_iter().flatten() {
