@@ -96,10 +96,10 @@ fn run_on_disk(
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), ReplicaError>> {
     Box::pin(async move {
-        // Log and state are in memory, so a larger cache would only hold them twice.
+        // Log and state are in memory, so a larger cache or write-ahead log would only hold them twice.
         let options = Options {
             cache_bytes: 8 << 20,
-            ..Options::default()
+            log_bytes: 8 << 20,
         };
         let open = move |config: &Config| Database::open(&config.data, &options);
         run_with(

@@ -19,7 +19,7 @@ use crate::{ReplicatedLog, Stopped};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// So many bytes of entries may always follow a snapshot. After a large one it is half its size, which bounds the share of
 /// snapshots in all writes.
-const GROWTH_BYTES_MIN: usize = 16 << 20;
+const GROWTH_BYTES_MIN: usize = 8 << 20;
 /// So many may follow it while another replica catches up.
 const CATCH_UP_BYTES: usize = 64 << 20;
 /// What stays for followers that are slightly behind.

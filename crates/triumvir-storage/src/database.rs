@@ -55,8 +55,8 @@ const CHANGES_BYTES: [u64; 2] = [512 << 10, 7680 << 10];
 pub struct Options {
     /// Size of the page cache.
     pub cache_bytes: usize,
-    /// Size of each of the two files of a new write-ahead log. When one is full, its pages are
-    /// copied to the database file.
+    /// Size of each of the two files of the write-ahead log. When one is full, its pages are
+    /// copied to the database file. Until then they are in memory, too.
     pub log_bytes: u64,
 }
 

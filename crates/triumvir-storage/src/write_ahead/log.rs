@@ -25,6 +25,8 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 pub(super) struct Log<B> {
     files: [B; 2],
     lens: [u64; 2],
+    /// How much of a longer file is used. The blocks of its records stay in memory until their checkpoint.
+    used_max: u64,
     /// Up to this offset each file has been written, with records or with zeros.
     filled: [u64; 2],
     /// Sequence number of the last record in each file.
@@ -44,13 +46,20 @@ pub(super) struct Log<B> {
 impl<B: StorageBackend> Log<B> {
     /// Opens the log of `main` and replays it, so that `main` has the last forced state. If the log
     /// files and `main` are empty, creates a log whose files have `len` bytes each and whose
-    /// checksums are seeded with `salt`.
+    /// checksums are seeded with `salt`. Of longer files, it uses only `len` bytes.
     ///
     /// # Errors
     ///
     /// [`io::ErrorKind::InvalidData`] if the files are damaged or do not belong together. Then
     /// nothing was changed. Any other error comes from reading or writing.
     pub(super) fn open(main: &B, files: [B; 2], len: u64, salt: u64) -> io::Result<Self> {
+        Ok(Self {
+            used_max: len,
+            ..Self::recover_or_create(main, files, len, salt)?
+        })
+    }
+
+    fn recover_or_create(main: &B, files: [B; 2], len: u64, salt: u64) -> io::Result<Self> {
         let lens = [files[0].len()?, files[1].len()?];
         let salts = [
             read_file_header(&files[0], lens[0])?,
@@ -92,6 +101,7 @@ impl<B: StorageBackend> Log<B> {
         Ok(Self {
             files,
             lens: [len; 2],
+            used_max: len,
             filled: [BLOCK; 2],
             last_in_file: [0; 2],
             salt,
@@ -140,6 +150,7 @@ impl<B: StorageBackend> Log<B> {
         let mut log = Self {
             files,
             lens,
+            used_max: u64::MAX,
             filled: [chains[0].end, chains[1].end],
             last_in_file,
             salt,
@@ -221,7 +232,11 @@ impl<B: StorageBackend> Log<B> {
     /// Whether a record of `count` blocks fits into the current file. One block is reserved for
     /// [`Log::append_marker`].
     pub(super) fn has_room(&self, count: usize) -> bool {
-        self.at + record::size(count) as u64 + BLOCK <= self.lens[self.current]
+        self.end_after(count) <= self.lens[self.current].min(self.used_max)
+    }
+
+    fn end_after(&self, count: usize) -> u64 {
+        self.at + record::size(count) as u64 + BLOCK
     }
 
     /// Switches to the other file, and enlarges it if a record of `count` blocks needs that. No
@@ -237,8 +252,8 @@ impl<B: StorageBackend> Log<B> {
         }
         self.current = 1 - self.current;
         self.at = BLOCK;
-        if !self.has_room(count) {
-            let len = self.at + record::size(count) as u64 + BLOCK;
+        let len = self.end_after(count);
+        if len > self.lens[self.current] {
             self.files[self.current].set_len(len)?;
             self.lens[self.current] = len;
         }

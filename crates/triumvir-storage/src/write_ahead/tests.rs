@@ -193,6 +193,25 @@ fn a_record_may_be_larger_than_the_log() {
 }
 
 #[test]
+fn a_log_that_was_created_larger_is_checkpointed_as_early_as_a_new_one() {
+    let power = Power::new(u64::MAX);
+    let disks = [(); 3].map(|()| power.disk(Vec::new()));
+    let [main, log, other] = disks.clone();
+    let large = WalBackend::open(main, [log, other], 20 * LOG_LEN, 7, CheckpointMode::Inline);
+    large.unwrap().close().unwrap();
+
+    let ahead = open(disks.clone()).unwrap();
+    ahead.set_len(LEN_MAX).unwrap();
+    for offset in (0..LEN_MAX).step_by(BLOCK_BYTES) {
+        ahead.write(offset, &[1; BLOCK_BYTES]).unwrap();
+        ahead.sync_data().unwrap();
+    }
+    assert_eq!(disks[0].len().unwrap(), LEN_MAX);
+    drop(ahead);
+    assert!(content(&open(disks).unwrap()).iter().all(|byte| *byte == 1));
+}
+
+#[test]
 fn the_log_may_be_full_when_it_is_opened() {
     for forces in 1..24_u64 {
         let power = Power::new(u64::MAX);
