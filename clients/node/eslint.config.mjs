@@ -5,7 +5,7 @@ const globals = Object.fromEntries(Object.getOwnPropertyNames(globalThis).map((n
 
 // A directory of `src` imports only from those before it, and that includes types. The files in `src` itself are the
 // public classes, which put the layers together.
-const LAYERS = ["common", "cluster", "branches", "drivers", "transaction", "sagas"];
+const LAYERS = ["common", "cluster", "branches", "drivers", "markers", "transaction", "sagas"];
 // These forms are superseded. Only the files that export them or plug them in may import them.
 const SUPERSEDED = ["passed", "fake"];
 

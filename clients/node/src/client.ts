@@ -3,13 +3,17 @@ import { around, independently } from "./branches/scopes";
 import { Cluster } from "./cluster/cluster";
 import type { Logger, Outcome } from "./cluster/exchange";
 import { checkedId, checkFunction, checkName, checkOptions } from "./common/checks";
+import { shown } from "./common/errors";
 import { shareClasses } from "./common/shared";
-import { type Abortable, onAbort } from "./common/waiting";
+import { type Abortable, abortable, onAbort } from "./common/waiting";
 import type { Databases } from "./drivers/handles";
+import { CommitMarker } from "./markers/commit";
+import { parseOnePhaseId } from "./markers/keys";
+import { sideAt } from "./markers/upkeep";
 import { passedBlock } from "./passed/block";
 import { Saga } from "./saga";
 import { LIMITS, type SagaOptions } from "./sagas/plan";
-import type { Registry } from "./transaction/holdings";
+import { checkRegistered, type Registry } from "./transaction/holdings";
 import { Runner, type TransactOptions } from "./transaction/runner";
 import { State } from "./transaction/state";
 import { Transaction } from "./transaction/transaction";
@@ -42,6 +46,11 @@ export interface Options<D = Databases> {
   retryOn?: (error: unknown) => boolean;
   /** Receives a warning whenever something is retried. Default: `console`. */
   logger?: Logger;
+  /**
+   * Lets a transaction that writes to only one registered database commit there in one phase, without the cluster. It
+   * needs the table `triumvir_commit`, which the package creates. Default: `false`.
+   */
+  onePhase?: boolean;
 }
 
 /** A client of a cluster. The whole program can share it. It connects when it is first used. */
@@ -50,10 +59,12 @@ export class Triumvir<D = Databases> {
   readonly runner: Runner;
 
   constructor(options: Options<D> = {}) {
-    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger");
+    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger", "onePhase");
     if (options.retryOn) checkFunction(options.retryOn);
+    const { onePhase = false } = options;
+    if (typeof onePhase !== "boolean") throw new TypeError(`onePhase is true or false: ${shown(onePhase)}`);
     const registry = checkedRegistry(options.databases ?? {});
-    this.runner = new Runner(new Cluster(options), registry, passedBlock, options.retryOn);
+    this.runner = new Runner(new Cluster(options), registry, passedBlock, options.retryOn, onePhase);
   }
 
   /** @internal */
@@ -101,11 +112,17 @@ export class Triumvir<D = Databases> {
 
   /**
    * Aborts a transaction unless it is committed, and returns its outcome. The named `participants` roll back their
-   * prepared work at once. The cluster forgets an outcome after an hour, and then answers `expired`.
+   * prepared work at once. The cluster forgets an outcome after an hour, and then answers `expired`. For the id of
+   * a one-phase commit, `DATABASE/KEY`, it asks that registered database, and not the cluster.
    */
   async abort(id: string, participants: readonly string[] = [], options: Abortable = {}): Promise<Outcome> {
     checkOptions(options, "signal");
-    return this.cluster.abort(checkedId(id), participants, options);
+    const direct = parseOnePhaseId(id);
+    if (!direct) return this.cluster.abort(checkedId(id), participants, options);
+    const [{ own, databases }, { name, key }, { signal }] = [this.runner, direct, options];
+    checkRegistered(databases, name);
+    signal?.throwIfAborted();
+    return abortable(new CommitMarker(sideAt(own, name, databases[name]), key).settle(own.patience, signal), signal);
   }
 
   /** Declares a kind of sagas. */

@@ -47,6 +47,14 @@ test("the package loads after the release", { skip }, () => {
   execFileSync(process.execPath, ["-e", `import(${JSON.stringify(outfile)}).then(() => require("triumvir"))`], { cwd });
 });
 
+test("a transaction whose id the release hands out does not commit in one phase", { skip }, async (test) => {
+  const [databases, n] = [pools(test, main.guarded), nextNumber()];
+  const [first, second] = [shop.client({ databases, onePhase: true }), clientOf(copies.released, databases)];
+  const work = (t) => t.at("orders", write(n)).then(() => t.id);
+  assert.equal(await first.abort(await first.transact((transaction) => second.transact(work, { transaction }))), "committed");
+  await assertRows(n, [n], []);
+});
+
 for (const [own, other] of [["current", "released"], ["released", "current"]]) {
   const [outer, inner] = [copies[own], copies[other]];
 

@@ -10,9 +10,21 @@ assert(MYSQL_TCP_PORT || PGHOST, "the tests need a server: set PGHOST, PGPORT an
 export const isMysql = Boolean(MYSQL_TCP_PORT);
 export const DATABASES = ["orders", "stock"];
 
+let detour;
+
+/** Lets the pools that `open` makes at once connect to this port of a proxy. */
+export function through(port, open) {
+  detour = { host: "127.0.0.1", port };
+  try {
+    return open();
+  } finally {
+    detour = undefined;
+  }
+}
+
 /** In MySQL, the application's user is not the adapter's, which can neither see nor end its connections. */
 export function settings(database, user = isMysql ? "shop" : PGUSER) {
-  return isMysql ? { host: "127.0.0.1", port: Number(MYSQL_TCP_PORT), user, database } : { user, database };
+  return { ...(isMysql && { host: "127.0.0.1", port: Number(MYSQL_TCP_PORT) }), user, database, ...detour };
 }
 
 export function newPool(database, user, max = 10) {

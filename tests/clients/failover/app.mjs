@@ -1,4 +1,4 @@
-// Runs a worker with local steps, and a transaction for each line `transaction|once|single NAME` of its input.
+// Runs a worker with local steps, and a transaction for each line `transaction|once|single|one-phase NAME` of its input.
 
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
@@ -26,9 +26,9 @@ function check(step) {
 
 async function order(how, name) {
   try {
-    await client.transact(async (t) => {
+    await (how === "one-phase" ? direct : client).transact(async (t) => {
       await t.at("orders", (db) => insert(db, name), how === "once" ? { once: [kind, name] } : {});
-      if (how !== "single") await t.at("stock", (db) => insert(db, name));
+      if (how !== "single" && how !== "one-phase") await t.at("stock", (db) => insert(db, name));
     });
     return "committed";
   } catch (error) {
@@ -38,7 +38,8 @@ async function order(how, name) {
   }
 }
 
-const client = new Triumvir({ databases: { orders: pool("orders"), stock: pool("stock") } });
+const databases = { orders: pool("orders"), stock: pool("stock") };
+const [client, direct] = [new Triumvir({ databases }), new Triumvir({ databases, onePhase: true })];
 const undo = (step, db) => insert(db, `undo ${step.sagaKey}`);
 client
   .saga(kind)

@@ -46,6 +46,8 @@ export abstract class Branch {
   isolation = "read committed";
   /** Whether its work was rolled back, so that the transaction must be retried. */
   hasLostWork = false;
+  /** How far its first commit has come. After `succeeded`, no error means that the server has rolled back. */
+  commitStage?: "sent" | "succeeded";
   /** Settles when the library has its connection back. */
   ended: Promise<unknown> = Promise.resolve();
   /** A statement without effect. */
@@ -72,7 +74,7 @@ export abstract class Branch {
   constructor(
     public entry: Entry,
     readonly source: Source,
-    readonly database: Database,
+    public database: Database,
   ) {
     this.held.promise.catch(ignore);
   }
@@ -175,6 +177,11 @@ export abstract class Branch {
   /** Gives the connection back after a commit. */
   giveBack(): Promise<void> {
     return this.release(true);
+  }
+
+  /** Closes the connection during or after a commit that may have succeeded. A library with hooks waits for `conclude`. */
+  cutOff(): Promise<void> {
+    return this.release(false);
   }
 
   /** Rolls back, or closes the connection so that the server does. */

@@ -38,6 +38,11 @@ export interface Save {
   stored: Set<string>;
 }
 
+/** The id for the program and for logs. It is no method, because the transaction may be of another copy. */
+export function shownId({ id, onePhaseId }: Fate): string {
+  return onePhaseId ?? id;
+}
+
 /** Whether a transaction can still commit, and why not. Its branches know no more of it. */
 export class Fate {
   phase: "open" | "committing" | "committed" | "aborted" | "unknown" = "open";
@@ -52,6 +57,10 @@ export class Fate {
   decision?: Promise<void>;
   /** If it is an attempt at a step of a saga. */
   step?: StepLimits;
+  /** Is set unless it is known to go through the cluster. */
+  onePhase?: object;
+  /** If it commits in one phase, this replaces `id` for the program and in logs. The cluster would call `id` aborted. */
+  onePhaseId?: string;
   /** Why work may have been committed outside of it. */
   leak?: string;
   /** Whether a signal or a step's timeout has stopped it. Then nobody waits for running statements. */
@@ -97,7 +106,8 @@ export class Fate {
   refuse(mistake: string): NotPrepared {
     this.doom(mistake);
     if (this.phase !== "open" && this.phase !== "aborted") {
-      this.cluster.warn(`transaction ${this.id} is ${this.phase} without work that came too late: ${mistake}`);
+      const name = this.onePhase && !this.onePhaseId ? "a transaction" : `transaction ${shownId(this)}`;
+      this.cluster.warn(`${name} is ${this.phase} without work that came too late: ${mistake}`);
     }
     return new NotPrepared(mistake);
   }

@@ -13,6 +13,8 @@ import { inside, scopes } from "./scopes";
 import { isolationIn, nameIn, rank, type Scanned } from "./statements";
 import { noteErrorOfBlock, noteRefusedLock } from "./transient";
 
+const WRITE = /^\s*(insert|update|delete|merge)\b/i;
+
 const isRollback = ({ verb, mistake }: Scanned) => verb.startsWith("rollback") || mistake === mistakes.ROLLED_BACK;
 
 export class BranchGate implements Gate {
@@ -21,6 +23,8 @@ export class BranchGate implements Gate {
   blocks = 0;
   /** Whether the application has sent anything. */
   isUsed = false;
+  /** Whether an INSERT, UPDATE, DELETE or MERGE is known to have succeeded. */
+  hasWritten = false;
   /** Whether there were queries whose end the gate does not see. */
   private hasStreams = false;
   lost?: Error;
@@ -224,6 +228,7 @@ export class BranchGate implements Gate {
     try {
       if (ahead) await ahead;
       const result = await send(replacement);
+      this.hasWritten ||= WRITE.test(statements[0].text);
       if (passage.restore) await passage.restore();
       if (target && this.failure && this.failure.at > target.passage.at) this.failure = undefined;
       return result;

@@ -1,5 +1,6 @@
 // Finds a connection that leads to another database than its participant's. Work there would stay prepared for ever.
 
+import type { Database } from "../cluster/cluster";
 import type { Identity } from "../cluster/protocol";
 import { lacksBranchTable } from "../cluster/released";
 import { causes, serverCode } from "../common/errors";
@@ -23,6 +24,21 @@ export function dueIdentity(branch: Branch): Identity | undefined {
 /** Runs the query, and compares its result. */
 export async function checkIdentity(branch: Branch, { query }: Identity): Promise<void> {
   await compareIdentity(branch, (await branch.ask(query)) ?? "");
+}
+
+/** `kind` is that of the connection, if it is known. */
+export function checkKind(participant: string, database: Database, kind?: string): void {
+  if (!kind || kind === database.kind) return;
+  throw new TypeError(`${participant} is of the kind ${database.kind}, but the connection is for ${kind}`);
+}
+
+/** Compares a branch that has begun without the cluster with what that says about its database. */
+export async function checkLateIdentity(branch: Branch, database: Database): Promise<void> {
+  checkKind(branch.entry.participant, database, branch.database.kind);
+  database.isMariadb ??= branch.database.isMariadb;
+  branch.database = database;
+  const identity = dueIdentity(branch);
+  if (identity) await checkIdentity(branch, identity).catch((error) => failIdentity(branch, error));
 }
 
 /** Throws the error of PostgreSQL's query, with advice if a right is missing. */

@@ -205,7 +205,10 @@ export class MysqlInbox implements Inbox {
       // It is inserted just before XA PREPARE. Without the right to read it, every holder counts as prepared.
       const marker = `triumvir_branch WHERE participant = '${branch.entry.participant}' AND txn = '${checkedId(holder)}'`;
       const ifDenied = (error: unknown) => (Number(serverCode(error)) === DENIED ? holder : Promise.reject(error));
-      holder = await branch.ask(`SELECT txn FROM ${marker}`).catch(ifDenied);
+      // A database that has only had one-phase commits may lack that table.
+      const ifMissing = (error: unknown) =>
+        branch.entry.state.onePhase && Number(serverCode(error)) === NO_TABLE ? undefined : Promise.reject(error);
+      holder = await branch.ask(`SELECT txn FROM ${marker}`).catch(ifDenied).catch(ifMissing);
     }
     await branch.stop();
     await branch.start();

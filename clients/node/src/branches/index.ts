@@ -4,20 +4,20 @@ import type { Database } from "../cluster/cluster";
 import { outside } from "../common/context";
 import type { Branch, Entry } from "./branch";
 import type { Driver, Gate, Session } from "./driver";
+import { checkKind } from "./identity";
 import { Mysql } from "./mysql";
 import { Postgres } from "./postgres";
 import type { Source } from "./source";
 
-export async function branchFor(entry: Entry, source: Source): Promise<Branch> {
+/** With `described`, the cluster is not asked about the database. */
+export async function branchFor(entry: Entry, source: Source, described?: Database): Promise<Branch> {
   const { state, participant } = entry;
   const { cluster } = state;
   const { driver } = source;
   const database: Database = cluster.standIn || source.enclose || state.step?.database
     ? { kind: (source.kind ??= driver.kind ?? (await askKind(driver))) }
-    : (cluster.known(participant) ?? (await cluster.check(participant, state.signal)));
-  if (driver.kind && driver.kind !== database.kind) {
-    throw new TypeError(`${participant} is of the kind ${database.kind}, but the connection is for ${driver.kind}`);
-  }
+    : (described ?? cluster.known(participant) ?? (await cluster.check(participant, state.signal)));
+  checkKind(participant, database, driver.kind);
   const usual = database.kind === "postgres" ? Postgres : Mysql;
   return new (source.enclose?.(usual) ?? usual)(entry, source, database);
 }

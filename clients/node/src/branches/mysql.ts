@@ -87,8 +87,7 @@ export class Mysql extends Branch {
       `XA END ${this.xid}`,
       `XA PREPARE ${this.xid}`,
     ];
-    // MariaDB takes them in one round trip, and stops at the first error.
-    await this.askLingering(...(this.database.isMariadb ? [`BEGIN NOT ATOMIC ${last.join("; ")}; END`] : last));
+    await this.askLingering(...this.joined(last));
     await this.release(!mustClose);
     return "true";
   }
@@ -98,8 +97,10 @@ export class Mysql extends Branch {
     const commit = this.galera?.commit ?? [`XA END ${this.xid}`, `XA COMMIT ${this.xid} ONE PHASE`];
     return isAcknowledged(this, async () => {
       if (this.galera) await this.galera.releaseGuard();
-      await this.askLingering(...statements, ...restore, ...commit);
-      this.hasStarted = false;
+      const last = [...statements, ...restore, ...commit];
+      this.commitStage ??= "sent";
+      await this.askLingering(...(this.entry.state.onePhaseId ? this.joined(last) : last));
+      [this.hasStarted, this.commitStage] = [false, "succeeded"];
     });
   }
 
@@ -191,6 +192,11 @@ export class Mysql extends Branch {
       () => compareIdentity(this, identity.value),
       () => checkIdentity(this, identity).then(() => this.ask(set)),
     );
+  }
+
+  /** MariaDB takes them in one round trip, and stops at the first error. */
+  private joined(statements: string[]): string[] {
+    return this.database.isMariadb ? [`BEGIN NOT ATOMIC ${statements.join("; ")}; END`] : statements;
   }
 
   private mustClose(): boolean {

@@ -14,7 +14,7 @@ import { PostgresInbox } from "./inbox";
 import { Locals } from "./locals";
 import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
 import { changesSession, isolationIn, ofPostgres, rank, type Scanned } from "./statements";
-import { watchWarnings } from "./warnings";
+import { showsWarnings, watchWarnings } from "./warnings";
 
 const READ_ONLY = "default_transaction_read_only";
 const IDLE = "idle_in_transaction_session_timeout";
@@ -83,6 +83,20 @@ export class Postgres extends Branch {
     const isClean = await this.commitWatched([]);
     if (isClean === undefined) throw new TriumvirError(`${this.entry.participant}: ${BLIND}`);
     return isClean;
+  }
+
+  /** Throws if a LOCK that the gate could not see has come after the snapshot. */
+  async checkLocks(): Promise<void> {
+    if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
+  }
+
+  hidesWarnings(): boolean {
+    return !showsWarnings(this.taken ?? this.session.connection);
+  }
+
+  /** As `ask`, but fails if the guard is gone. After a stray ROLLBACK, the answer would be about another transaction. */
+  askGuarded(query: string): Promise<string | undefined> {
+    return this.ask(...(this.isGuarded ? [`MOVE 0 IN ${this.guard}`] : []), query);
   }
 
   /** Commits statements of the package by themselves, and begins again. */
@@ -228,13 +242,11 @@ export class Postgres extends Branch {
     if (this.hidesLocks()) this.strongLocks = (await this.ask(STRONG_LOCKS)) ?? "0";
   }
 
-  private async checkLocks(): Promise<void> {
-    if (this.hidesLocks() && (await this.ask(STRONG_LOCKS)) !== this.strongLocks) throw this.error(LATE_LOCK);
-  }
-
   /** Returns whether the commit was clean, or nothing if the library hides that. */
   private async commitWatched(statements: string[]): Promise<boolean | undefined> {
+    this.commitStage ??= "sent";
     const hasWarning = await watchWarnings(this.taken ?? this.session.connection, () => this.end(...statements, "COMMIT"));
+    this.commitStage = "succeeded";
     if (hasWarning !== undefined) return !hasWarning;
     return (await this.ask(HAS_STANDBY)) ? undefined : true;
   }

@@ -8,19 +8,26 @@ const counters = shared("warnings of postgres.js", () => new WeakMap<object, { c
 
 const isWarning = ({ code }: Native) => String(code).startsWith("01");
 
+// Version 3 of postgres.js has no `batch`. It reads `onnotice` only when it creates the pool.
+const isPostgresJs = (source: Native) => Boolean(source?.unsafe && source.options && source.batch);
+
+/** Whether `watchWarnings` has an answer for `source`. */
+export function showsWarnings(source: Native): boolean {
+  return isPostgresJs(source) || Boolean(source?.getTypeParser && source.connection);
+}
+
 /**
  * Returns whether the server warns during `work`, or nothing if that is not known. `source` is a client of pg, without
  * pg-native, or a pool of postgres.js, where the warning of any connection counts.
  */
 export async function watchWarnings(source: Native, work: () => Promise<void>): Promise<boolean | undefined> {
-  // Version 3 of postgres.js has no `batch`. It reads `onnotice` only when it creates the pool.
-  if (source?.unsafe && source.options && source.batch) {
+  if (!showsWarnings(source)) return void (await work());
+  if (isPostgresJs(source)) {
     const counter = counterOf(source.options);
     const before = counter.count;
     await work();
     return counter.count > before;
   }
-  if (!source?.getTypeParser || !source.connection) return void (await work());
   let hasWarning = false;
   const listener = (notice: Native) => (hasWarning ||= isWarning(notice));
   source.on("notice", listener);

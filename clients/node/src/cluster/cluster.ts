@@ -3,7 +3,7 @@
 import { checkedId, checkFunction } from "../common/checks";
 import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../common/errors";
 import { document } from "../common/values";
-import { Clock } from "./clock";
+import { Clock, newId } from "./clock";
 import type { CredentialPaths } from "./credentials";
 import { type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
 import {
@@ -67,6 +67,8 @@ export class Cluster {
   /** The same for all replicas of one cluster. Those of earlier releases do not tell, nor does a new cluster at first. */
   private id?: string;
   clock?: Clock;
+  /** The last `clock`, also after a failure has put that in doubt. */
+  private lastClock?: Clock;
   private markers?: Promise<unknown>;
   readonly logger: Logger;
 
@@ -97,6 +99,11 @@ export class Cluster {
   /** A new id without a request. There is none without a connection, so that no work begins in vain. */
   localId(): string | undefined {
     return this.transport.isConnected(this.replicas.current) ? this.clock?.id() : undefined;
+  }
+
+  /** A new id without a request, whose time may be wrong. */
+  guessId(): string {
+    return newId(this.lastClock?.now() ?? Date.now());
   }
 
   async fetchId(signal?: AbortSignal): Promise<string> {
@@ -262,7 +269,7 @@ export class Cluster {
         ? new Unavailable(error.message, participants, error.answer)
         : error;
     });
-    this.clock = new Clock(checkedId(answer.id));
+    this.clock = this.lastClock = new Clock(checkedId(answer.id));
     this.id = typeof answer.cluster === "string" ? answer.cluster : undefined;
     return answer;
   }

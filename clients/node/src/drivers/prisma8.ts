@@ -1,6 +1,7 @@
 // Prisma 8, on a guarded pool of pg. The gate sees the statements at the connection that Prisma's transaction has taken.
 
 import type { Library, Native, Session } from "../branches/driver";
+import { shownId } from "../branches/fate";
 import type { BranchGate } from "../branches/gate";
 import { opening } from "../branches/scopes";
 import { Unknown } from "../common/errors";
@@ -52,7 +53,7 @@ async function lend(connection: Native, tx: Native, gate: BranchGate, work: (ses
   } catch (error) {
     if (gate.state.phase !== "unknown") throw error;
     // After a COMMIT that has failed, Prisma's middleware knows that the work may be committed.
-    doubt = new Unknown("its outcome is not known", gate.state.id);
+    doubt = new Unknown("its outcome is not known", shownId(gate.state));
   } finally {
     isEnding = true;
   }

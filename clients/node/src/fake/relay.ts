@@ -4,7 +4,7 @@ import type { Branch } from "../branches/branch";
 import type { Cluster } from "../cluster/cluster";
 import { shown } from "../common/errors";
 import { type Message, parsed } from "../common/values";
-import { isPostgres, Side } from "../sagas/side";
+import { isPostgres, Side } from "../markers/side";
 import { signalFields } from "../sagas/signals";
 
 /** A row of the outbox, with the fields of its part. */

@@ -31,6 +31,7 @@ export async function passedBlock<R>(
   try {
     if (source) {
       branch = await branchFor(entry, source);
+      if (state.onePhase) await state.onePhase.checkClock(state.signal);
       await state.race(branch.open());
       await branch.begin();
     }

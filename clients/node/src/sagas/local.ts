@@ -4,13 +4,13 @@ import { isDeepStrictEqual } from "node:util";
 import type { Branch } from "../branches/branch";
 import { Refused, serverCode, shown } from "../common/errors";
 import { ignore } from "../common/waiting";
+import { Side, until } from "../markers/side";
 import { callHooks, giveUp, runWork } from "../transaction/attempt";
 import type { Registry } from "../transaction/holdings";
 import type { Transaction } from "../transaction/transaction";
 import type { Job } from "./job";
 import { type Marker, Markers } from "./markers";
 import { isDeliberate, reason, Undecided } from "./release";
-import { Side, until } from "./side";
 import type { Sweeper } from "./sweeper";
 
 /** Resolves with the value of the marker. */

@@ -1,20 +1,15 @@
-// The table `triumvir_step`, whose SQL the cluster hands out.
-// Drivers take no parameters from the package, so texts travel as hexadecimal digits.
+// The table `triumvir_step`, whose SQL the cluster hands out. Texts travel as hexadecimal digits.
 
-import { randomUUID } from "node:crypto";
 import type { Branch } from "../branches/branch";
 import type { Source } from "../branches/source";
 import type { Attempt, MarkerSql } from "../cluster/protocol";
 import { levelOf } from "../cluster/released";
 import { checkLevel } from "../cluster/saga-data";
-import { serverCode, shown } from "../common/errors";
+import { shown } from "../common/errors";
 import { abortable } from "../common/waiting";
+import type { Side } from "../markers/side";
+import { DENIED, has, MarkerTable, NO_ID, NO_TABLE, unhex } from "../markers/table";
 import { Undecided } from "./release";
-import { isPostgres, type Side } from "./side";
-
-// With a binary log of statements, InnoDB refuses writes at READ COMMITTED.
-const NEEDS_ROW_LOG = /^1665$/;
-const [DENIED, NO_TABLE, NO_ID] = [/^(42501|1044|1142)$/, /^(42P01|1146)$/, /^(23502|1048)$/];
 
 export interface Marker {
   isRefusal: boolean;
@@ -22,26 +17,23 @@ export interface Marker {
   value: string;
 }
 
-/** The table's name with its schema: a step may change the search path, and its marker must not follow. */
 const tables = new WeakMap<Source, string>();
 
 const hex = (text: string) => Buffer.from(text).toString("hex");
-const unhex = (digits: string) => Buffer.from(digits, "hex").toString();
-const has = (error: unknown, codes: RegExp) => codes.test(serverCode(error) ?? "");
 
 /** The table, as one attempt sees it. */
-export class Markers {
-  /** Is set by `findTable`. */
-  table?: string;
+export class Markers extends MarkerTable {
   /** The marker whose COMMIT has succeeded in this attempt. It need not be durable. */
   committed?: Marker;
-  private templates: Record<string, MarkerSql> = {};
+  protected templates: Record<string, MarkerSql> = {};
 
   constructor(
-    readonly side: Side,
+    side: Side,
     private readonly attempt: Attempt,
     private readonly expiry: AbortSignal,
-  ) {}
+  ) {
+    super(side);
+  }
 
   get local(): NonNullable<Attempt["local"]> {
     const { local, key } = this.attempt;
@@ -52,16 +44,14 @@ export class Markers {
 
   /** Creates it if it is missing. */
   async findTable(): Promise<void> {
-    const { source, cluster } = this.side;
-    this.templates = await abortable(cluster.markerSql(levelOf(this.attempt)), this.expiry);
-    this.table = tables.get(source) ?? (await this.lookForTable()) ?? (await this.createTable());
+    const { side, expiry } = this;
+    const { source, cluster } = side;
+    this.templates = await abortable(cluster.markerSql(levelOf(this.attempt)), expiry);
+    this.table = tables.get(source) ?? (await this.lookForTable(expiry)) ?? (await this.createTable(expiry));
     tables.set(source, this.table);
   }
 
-  /**
-   * Inserts the marker, commits the branch, and makes sure that this is durable. That uses the branch's connection: a
-   * library with hooks keeps it until the outcome is known, and its pool may have no other.
-   */
+  /** Inserts the marker, commits the branch, and makes sure that this is durable. */
   async commit(branch: Branch, { isRefusal, value }: Marker): Promise<void> {
     const { saga, step } = this.attempt;
     const values = { at_millis: this.local.at_millis, saga: hex(saga), step, refused: +isRefusal, value: hex(value) };
@@ -71,11 +61,7 @@ export class Markers {
       throw new Undecided(`${this.side.name}: by the database's clock, the attempt is more than a day old`, { cause });
     });
     this.committed = { isRefusal, value };
-    if (!isClean) {
-      await branch.beginAgain();
-      if (!(await this.confirmed(branch))) throw new Undecided(`${this.side.name}: the committed marker is gone`);
-    }
-    await branch.giveBack();
+    await this.secure(branch, isClean);
   }
 
   /** Commits the marker alone. */
@@ -85,15 +71,7 @@ export class Markers {
 
   /** Returns the marker if it exists. Throws unless it is durable. */
   async read(): Promise<Marker | undefined> {
-    const work = async (branch: Branch) => {
-      // The first query sees the same at both levels. With a binary log of statements, InnoDB writes only at this one.
-      if (!isPostgres(branch)) branch.entry = { ...branch.entry, isolation: "repeatable read" };
-      await branch.begin();
-      const found = await this.confirmed(branch);
-      if (found !== undefined) await branch.giveBack();
-      return found;
-    };
-    const found = await this.side.run(this.expiry, work, "read committed").catch((error) => {
+    const found = await this.readDurable(this.expiry).catch((error) => {
       if (has(error, NO_TABLE)) tables.delete(this.side.source);
       throw error;
     });
@@ -105,35 +83,24 @@ export class Markers {
     return marker;
   }
 
-  /** Deletes one batch, and returns whether more may be left. At READ COMMITTED, InnoDB locks no gaps. */
+  /** Deletes one batch, and returns whether more may be left. */
   async deleteExpired(signal: AbortSignal): Promise<boolean> {
-    const values = { before_millis: this.local.expired_before_millis };
-    if (!(await this.side.ask(signal, (branch) => this.sql(branch, "has_expired", values)))) return false;
-    const statements = (branch: Branch) => this.sql(branch, "delete_expired", values);
-    await this.side.ask(signal, statements).catch((error) => {
-      if (!has(error, NEEDS_ROW_LOG)) throw error;
-      return this.side.ask(signal, statements, "repeatable read");
-    });
-    return true;
+    return this.deleteBefore(this.local.expired_before_millis, signal);
   }
 
-  /** Fills in the placeholders in one pass, because the table's name may look like one. */
-  private sql(branch: Branch, name: keyof MarkerSql, more?: object): string[] {
-    const values: Record<string, unknown> = { id: this.attempt.key, kind: this.attempt.saga.split("/")[0], ...more };
-    const filled = (_: string, field: string) => {
-      if (field === "table") return String(this.table);
-      if (field in values && /^[\w.-]*$/.test(String(values[field]))) return `'${values[field]}'`;
-      throw new Undecided(`the SQL of markers cannot have ${shown(values[field])} as {${field}}`);
-    };
-    return [this.templates[branch.database.kind][name]].flat().map((text) => text.replace(/\{(\w+)\}/g, filled));
+  protected values(): object {
+    return { id: this.attempt.key, kind: this.attempt.saga.split("/")[0] };
   }
 
-  /** Reads the marker. If it exists, a write ends the transaction: a standby server that has this has the marker, too. */
-  private async confirmed(branch: Branch): Promise<string | undefined> {
-    const found = await branch.ask(...this.sql(branch, "read"));
-    if (found === undefined) return undefined;
-    if (await branch.confirm(...this.sql(branch, "confirm", { random_id: randomUUID() }))) return found;
-    throw new Undecided(`${this.side.name}: the standby server may lack the marker: the wait for it ended early`);
+  protected doubt(message: string): Error {
+    return new Undecided(message);
+  }
+
+  protected missing(statements: string[], cause: unknown): Error {
+    const why = has(cause, DENIED)
+      ? `this user may not create it. Create it, and grant SELECT, INSERT and DELETE on it: ${statements.join("; ")}`
+      : `cannot be created: ${shown(cause)}`;
+    return new Undecided(`${this.side.name}: the table for local steps is missing, and ${why}`, { cause });
   }
 
   /** The value becomes part of a request as it is. */
@@ -142,28 +109,5 @@ export class Markers {
     if (!value.startsWith(">")) return;
     if (!/^>\s*\{\s*"/.test(value)) throw new TypeError(`the marker holds no choice: ${shown(value)}`);
     checkLevel("the choice in the marker", this.attempt);
-  }
-
-  private async lookForTable(): Promise<string | undefined> {
-    const name = await this.side.ask(this.expiry, (branch) => this.sql(branch, "find"));
-    return name && unhex(name);
-  }
-
-  /** This can fail if two workers do it at once. So only the table's absence afterwards counts. */
-  private async createTable(): Promise<string> {
-    let statements: string[] = [];
-    const create = async (branch: Branch) => {
-      statements = this.sql(branch, "create");
-      if (!isPostgres(branch)) return void (await branch.ask(...statements));
-      await branch.begin();
-      await branch.commit(...statements);
-    };
-    const cause = await this.side.run(this.expiry, create).catch((error: unknown) => error);
-    const table = await this.lookForTable();
-    if (table) return table;
-    const why = has(cause, DENIED)
-      ? `this user may not create it. Create it, and grant SELECT, INSERT and DELETE on it: ${statements.join("; ")}`
-      : `cannot be created: ${shown(cause)}`;
-    throw new Undecided(`${this.side.name}: the table for local steps is missing, and ${why}`, { cause });
   }
 }

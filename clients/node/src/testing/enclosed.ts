@@ -12,7 +12,7 @@ import { lenders, single } from "../drivers/lenders";
 import { nativeDriver } from "../drivers/native";
 import { type Shape, shapeOf } from "../drivers/shapes";
 import { knownSources } from "../drivers/sources";
-import { isPostgres } from "../sagas/side";
+import { isPostgres } from "../markers/side";
 
 const SAVEPOINT = "SAVEPOINT triumvir_test";
 const [UNDO, KEEP] = [`ROLLBACK TO ${SAVEPOINT}`, `RELEASE ${SAVEPOINT}`];

@@ -14,6 +14,10 @@ export class ServerFixture implements Fixture {
   /** Whether an attempt with functions for `onCommit` has ended since `finishSteps`. */
   private hasRunHooks = false;
 
+  get isEnclosing(): boolean {
+    return this.outers.size > 0;
+  }
+
   /** A client without registered databases passes them to its blocks. */
   enclose(name: string, connection: object, databases: Registry): void {
     const outer = new Outer(name, connection);

@@ -1,5 +1,6 @@
 // One attempt: the work, and then its commit or its abort.
 
+import { shownId } from "../branches/fate";
 import { countAbort } from "../branches/inbox";
 import { inside } from "../branches/scopes";
 import { isFinal, isTransient } from "../branches/transient";
@@ -8,9 +9,11 @@ import type { Outcome } from "../cluster/exchange";
 import { finished } from "../common/checks";
 import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../common/errors";
 import { abortable, briefly, onAbort } from "../common/waiting";
+import { commitDirectly } from "./direct";
 import { prepareAll } from "./entry";
 import { sendErrands } from "./errands";
 import type { Registry } from "./holdings";
+import type { OnePhase, Plan } from "./one-phase";
 import type { State } from "./state";
 import { Transaction } from "./transaction";
 
@@ -23,7 +26,7 @@ export async function runAttempt<R>(
   const { holdings } = state;
   const result = await runWork(state, registry, work, signal, (error) => giveUp(state, error));
   try {
-    await (state.decision = commit(state, signal));
+    await (state.decision = state.onePhase ? commitAsNeeded(state, state.onePhase, signal) : commit(state, signal));
   } catch (error) {
     await holdings.abandon();
     throw error;
@@ -75,6 +78,24 @@ export async function runWork<R>(
 function failureOf({ conflict, isCancelled }: State, error: unknown): unknown {
   if (!conflict || isCancelled || isTransient(error) || isFinal(error)) return error;
   return new Conflict(`${conflict}. The work has failed with ${shown(error)}`, { answer: {}, cause: error });
+}
+
+/** Commits in one phase if that is possible, and through the cluster otherwise. */
+async function commitAsNeeded(state: State, onePhase: OnePhase, signal?: AbortSignal): Promise<void> {
+  const branches = state.holdings.entered();
+  let plan: Plan | undefined;
+  try {
+    plan = await abortable(onePhase.choose(branches), signal);
+    if (!plan) {
+      state.onePhase = undefined;
+      await abortable(onePhase.catchUp(branches, signal), signal);
+    }
+  } catch (error) {
+    state.phase = "aborted";
+    await giveUp(state, error);
+    throw error;
+  }
+  return plan ? commitDirectly(state, plan, signal) : commit(state, signal);
 }
 
 async function commit(state: State, signal?: AbortSignal): Promise<void> {
@@ -147,10 +168,10 @@ export async function callHooks(state: State): Promise<void> {
     try {
       await hook();
     } catch (cause) {
-      const message = `transaction ${state.id} is committed, but a function for onCommit has failed with ${shown(cause)}`;
+      const message = `transaction ${shownId(state)} is committed, but a function for onCommit has failed with ${shown(cause)}`;
       state.cluster.warn(message);
       failure ??= new TriumvirError(message, { cause });
     }
   }
-  if (failure) throw Object.assign(failure, { triumvirId: state.id, triumvirOutcome: "committed" });
+  if (failure) throw Object.assign(failure, { triumvirId: shownId(state), triumvirOutcome: "committed" });
 }

@@ -39,6 +39,11 @@ const waiting = shared(
   () => new Set<{ holdings: Holdings; database: object; isAgainstOrder(): boolean }>(),
 );
 
+export function checkRegistered(registry: Registry, name: string): void {
+  if (Object.hasOwn(registry, name)) return;
+  throw new TypeError(`${name} is not registered: add it to the option \`databases\` of the client`);
+}
+
 export class Holdings {
   /** The databases whose connections the first block takes, in the order of their names. Then pools cannot deadlock. */
   reserved: readonly string[] = [];
@@ -67,9 +72,7 @@ export class Holdings {
 
   enter(entry: Entry, registry: Registry): Held {
     const { participant } = entry;
-    if (!Object.hasOwn(registry, participant)) {
-      throw new TypeError(`${participant} is not registered: add it to the option \`databases\` of the client`);
-    }
+    checkRegistered(registry, participant);
     const held = this.all.get(participant) ?? this.add(entry, registry);
     if (held.database !== registry[participant]) {
       throw new NotPrepared(`two clients of this transaction have registered different objects as ${participant}`);
@@ -142,7 +145,8 @@ export class Holdings {
       const { state } = this;
       const source = registeredSource(held.database, state.cluster.standIn !== undefined);
       if (!source) return;
-      const branch = await branchFor(held.visit, source);
+      const described = state.onePhase && !source.enclose ? await state.onePhase.describe(held, source) : undefined;
+      const branch = await branchFor(held.visit, source, described);
       state.checkOpen();
       held.branch = branch;
       await this.waitFor(held, branch);

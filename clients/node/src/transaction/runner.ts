@@ -9,8 +9,10 @@ import { shown } from "../common/errors";
 import { shared } from "../common/shared";
 import { type Abortable, abortable, Backoff, ignore } from "../common/waiting";
 import type { Shape } from "../drivers/shapes";
+import { parseOnePhaseId } from "../markers/keys";
 import { runAttempt } from "./attempt";
 import type { Registry } from "./holdings";
+import { OnePhase } from "./one-phase";
 import { joinable, type PassedBlock, State } from "./state";
 import { Transaction } from "./transaction";
 
@@ -24,6 +26,8 @@ export const substitute = shared<{ cluster?: Engine }>("substitute", () => ({}))
 
 /** What a `TestServer` changes for all its clients. */
 export interface Fixture {
+  /** Whether a database is inside a test's transaction. */
+  readonly isEnclosing?: boolean;
   /** Replaces the databases that are inside a test's transaction. */
   registry(databases: Registry): Registry;
   /** The same for a database that is passed to a block. */
@@ -62,6 +66,7 @@ export class Runner {
     readonly databases: Registry,
     readonly passedBlock: PassedBlock,
     private readonly retryOn?: (error: unknown) => boolean,
+    private readonly onePhase = false,
   ) {}
 
   get cluster(): Engine {
@@ -123,7 +128,10 @@ export class Runner {
     const { signal } = options;
     const until = performance.now() + patience;
     const backoff = new Backoff();
-    let first = options.firstAttempt === undefined ? undefined : checkedId(options.firstAttempt);
+    const given = options.firstAttempt;
+    // The id of a one-phase commit says nothing to the cluster.
+    let first = given === undefined || parseOnePhaseId(given) ? undefined : checkedId(given);
+    let mayUseOnePhase = this.onePhase && !first && !cluster.standIn && !fixtureOf(this.own)?.isEnclosing;
     // A caller that retries by itself does not say why, and its PREPAREs may be slow.
     let isPrompt = first === undefined;
     let reserved: readonly string[] = [...(options.databases ?? [])].sort();
@@ -134,8 +142,9 @@ export class Runner {
       const hasTurn = !cluster.standIn && turns.isDue() && !waitingAround();
       if (hasTurn) await turns.take(until, signal);
       try {
-        state = new State(cluster, cluster.localId() ?? (await cluster.fetchId(signal)), this.passedBlock, first);
-        first = state.firstAttempt;
+        const id = mayUseOnePhase ? cluster.guessId() : (cluster.localId() ?? (await cluster.fetchId(signal)));
+        state = new State(cluster, id, this.passedBlock, (first ??= id));
+        if (mayUseOnePhase) state.onePhase = new OnePhase(state);
         state.isPrompt = isPrompt;
         state.saves = saves;
         state.holdings.reserved = reserved;
@@ -150,6 +159,7 @@ export class Runner {
         const entered = state?.blockedAt(error);
         if (entered) turns.noteBlocked(entered, Object.keys(this.registry));
         if (state?.wasTooSlow) isPrompt = false;
+        if (state?.isIdRead) mayUseOnePhase = false;
         reserved = state?.holdings.toReserve() ?? reserved;
         if ((state && state.phase !== "aborted") || state?.leak || isFinal(error) || signal?.aborted) throw error;
         if (!isTransient(error) && this.retryOn?.(error) !== true) throw error;

@@ -1,10 +1,11 @@
 import type { Method } from "../branches/driver";
-import { type Engine, Fate, type StepLimits } from "../branches/fate";
+import { type Engine, Fate, shownId, type StepLimits } from "../branches/fate";
 import { isCongestion } from "../branches/transient";
 import type { Commit, Next, Release, Signal } from "../cluster/protocol";
 import { NotPrepared } from "../common/errors";
 import type { Written } from "../common/values";
 import { Holdings } from "./holdings";
+import type { OnePhase } from "./one-phase";
 import type { AtOptions } from "./transaction";
 
 /** What the commit and the abort ask of the worker, if the transaction is an attempt at a step. */
@@ -50,7 +51,10 @@ export class State extends Fate implements Commit {
   additions = 0;
   /** Whether a saga may wait for its outcome. */
   mayBeBound = false;
+  /** Whether the program may know its id or that of its first attempt, and so may ask the cluster about it. */
+  isIdRead = false;
   declare step?: StepHooks;
+  declare onePhase?: OnePhase;
   /** For `step` in the commit request: the JSON of the result, or `>` and the whole object. */
   result?: string;
 
@@ -58,9 +62,21 @@ export class State extends Fate implements Commit {
     cluster: Engine,
     id: string,
     readonly passedBlock: PassedBlock,
-    readonly firstAttempt = id,
+    private readonly first = id,
   ) {
     super(cluster, id);
+  }
+
+  /** It counts as a read, also because a copy of ebf3a2f2 reads this when it hands both ids to the program. */
+  get firstAttempt(): string {
+    const id = this.readId();
+    return this.first === this.id && this.phase !== "aborted" ? id : this.first;
+  }
+
+  /** The id, for the program. */
+  readId(): string {
+    this.isIdRead = true;
+    return shownId(this);
   }
 
   /** The participants where the application has prepared work, also in other services. */
@@ -71,6 +87,8 @@ export class State extends Fate implements Commit {
   /** If it has failed because it was blocked: its databases, with the one where it has waited at the end. */
   blockedAt(error: unknown): string[] | undefined {
     if (this.cluster.standIn || this.step?.isCall || !(this.hasStarved || isCongestion(error))) return undefined;
+    // A turn would need the cluster, and cannot help work in one database.
+    if (this.onePhase && this.entered.size < 2) return undefined;
     return [...this.entered].filter((name) => name !== this.waitedAt).concat(this.waitedAt ?? []);
   }
 

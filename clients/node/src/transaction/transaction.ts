@@ -25,10 +25,13 @@ export interface AtOptions {
 
 /** One transaction over several databases, brokers and services. `transact` and `begin` pass it to your function. */
 export class Transaction<D = Databases> {
-  /** The id of this attempt. */
-  readonly id: string;
-  /** The id of the first attempt at the same work. */
-  readonly firstAttempt: string;
+  /**
+   * The id of this attempt. With `onePhase`, reading it sends the transaction through the cluster. After a commit in one
+   * phase, it is `DATABASE/KEY`.
+   */
+  readonly id!: string;
+  /** The id of the first attempt at the same work. Reading it has the same effect as reading `id`. */
+  readonly firstAttempt!: string;
   /** @internal */
   readonly state: State;
   /** @internal */
@@ -38,8 +41,12 @@ export class Transaction<D = Databases> {
   constructor(state: State, registry: Registry = {}) {
     this.registry = registry;
     this.state = state;
-    this.id = state.id;
-    this.firstAttempt = state.firstAttempt;
+    if (state.onePhase) {
+      Object.defineProperties(this, { id: { get: () => state.readId() }, firstAttempt: { get: () => state.firstAttempt } });
+    } else {
+      this.id = state.id;
+      this.firstAttempt = state.firstAttempt;
+    }
   }
 
   /** What the transaction does at each participant, as the cluster gets it. */

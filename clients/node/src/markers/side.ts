@@ -1,4 +1,4 @@
-// Transactions of the package itself at the database of a local step.
+// Transactions of the package itself at the database of a local step or a one-phase commit.
 
 import { branchFor } from "../branches";
 import type { Branch } from "../branches/branch";
@@ -8,8 +8,8 @@ import { newId } from "../cluster/clock";
 import type { Cluster } from "../cluster/cluster";
 import { abortable, onAbort } from "../common/waiting";
 import { registeredSource } from "../drivers/sources";
-import type { Registry } from "../transaction/holdings";
-import type { Isolation } from "../transaction/transaction";
+
+type Isolation = "read committed" | "repeatable read";
 
 export class Side {
   readonly name: string;
@@ -17,7 +17,9 @@ export class Side {
   constructor(
     readonly cluster: Cluster,
     private readonly step: StepLimits,
-    private readonly registry: Registry,
+    private readonly registry: Readonly<Record<string, object>>,
+    /** Is told from time to time for how many milliseconds a transaction has waited for its connection. */
+    private readonly onWait?: (millis: number) => void,
   ) {
     this.name = String(step.database);
   }
@@ -35,7 +37,7 @@ export class Side {
       branch = await branchFor({ state, participant: this.name, isRegistered: true, isolation }, this.source);
       try {
         signal.throwIfAborted();
-        await branch.open();
+        await branch.open((waited) => (this.onWait?.(waited), false));
         signal.throwIfAborted();
         return await work(branch);
       } finally {
