@@ -46,6 +46,9 @@ type Config struct {
 	TokenFile string
 	// Patience is the retry deadline, for the work and for each request. The default is a minute.
 	Patience time.Duration
+	// OnePhase lets a transaction that writes to only one of Databases commit there in one phase, without the cluster,
+	// which then does not see it. Each such commit inserts a row into the table triumvir_commit.
+	OnePhase bool
 	// RetryOn names more errors after which the work is retried.
 	RetryOn func(error) bool
 	// Logger is told what is retried, and why. The default is [slog.Default].
@@ -72,7 +75,9 @@ type Client struct {
 	fake          branch.Fake
 	testLedger    *ledger.Ledger // if its replica is a triumvirtest.Server
 	drivers       map[string]Driver
-	databases     sync.Map // those that were up at the last question
+	onePhase      bool
+	commits       map[string]*branch.Commits // for each of drivers, unless it is a test's
+	databases     sync.Map                   // those that were up at the last question
 	holders       pools.Holders
 	aborts        abortCounts
 }
@@ -95,6 +100,8 @@ func New(config Config) (c *Client, err error) {
 	if err != nil {
 		return nil, err
 	}
+	c.commits = c.commitTables()
+	c.onePhase = config.OnePhase && c.fake == nil && len(c.commits) == len(c.drivers)
 	if found, ok := ledger.Servers.Load(c.link.Addresses()); ok && c.fake == nil {
 		c.testLedger = found.(*ledger.Ledger)
 	}
@@ -132,16 +139,18 @@ func (c *Client) Begin(ctx context.Context, firstAttempt string, work Work) (err
 	} else if outer != nil {
 		return outer.nest(ctx, c, work)
 	}
+	if _, _, isKey := splitID(firstAttempt); isKey {
+		firstAttempt = "" // The cluster has never heard of that attempt.
+	}
 	if firstAttempt != "" {
 		if firstAttempt, err = publicly(cluster.CheckedID(firstAttempt)); err != nil {
 			return err
 		}
 	}
-	id, err := publicly(c.link.NewID(ctx))
+	t, err := c.newAttempt(ctx, firstAttempt, c.onePhase && firstAttempt == "")
 	if err != nil {
 		return err
 	}
-	t := c.newTransaction(ctx, id, cmp.Or(firstAttempt, id))
 	t.isPrompt = firstAttempt == "" // An earlier attempt may have been too slow for that.
 	return t.run(ctx, work)
 }

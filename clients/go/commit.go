@@ -33,7 +33,7 @@ func (t *Transaction) call(ctx context.Context, hook func()) {
 	hasReturned := false
 	defer func() {
 		if !hasReturned {
-			t.client.link.Log().ErrorContext(ctx, "triumvir: a function for OnCommit has failed", "id", t.id, "outcome", Committed)
+			t.client.link.Log().ErrorContext(ctx, "triumvir: a function for OnCommit has failed", "id", t.loggedID(), "outcome", Committed)
 		}
 	}()
 	hook()
@@ -56,6 +56,20 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	err = tasks.ErrInterrupted
 	if err := t.do(ctx, work); err != nil {
 		return err
+	}
+	if t.mayBeAlone {
+		writer, key, err := t.choose(branch.Independent(ctx))
+		if key != "" {
+			end = unknown // in case the driver panics
+			end, err = t.commitAlone(branch.Independent(ctx), writer, key)
+			return err
+		}
+		if err != nil {
+			return err
+		}
+		if err := t.catchUp(branch.Independent(ctx)); err != nil {
+			return err
+		}
 	}
 	if err := t.tellSagas(ctx); err != nil {
 		return t.againstRivals(err)
@@ -111,10 +125,7 @@ func (t *Transaction) findOutcome(ctx context.Context, doubt error) (json.RawMes
 	shielded, cancel := context.WithTimeout(context.WithoutCancel(ctx), branch.CleanUp)
 	defer cancel()
 	outcome, _ := t.abort(ctx, doubt)
-	if outcome != Aborted && outcome != Committed {
-		outcome = "unknown"
-	}
-	t.client.link.Log().WarnContext(ctx, "triumvir: a commit was interrupted", "id", t.id, "outcome", outcome)
+	t.logInterruption(ctx, outcome)
 	switch outcome {
 	case Aborted:
 		return nil, fmt.Errorf("triumvir: transaction %s is aborted: %w", t.id, ctx.Err())
@@ -124,6 +135,13 @@ func (t *Transaction) findOutcome(ctx context.Context, doubt error) (json.RawMes
 		return results, nil
 	}
 	return nil, doubt
+}
+
+func (t *Transaction) logInterruption(ctx context.Context, outcome Outcome) {
+	if outcome != Aborted && outcome != Committed {
+		outcome = "unknown"
+	}
+	t.client.link.Log().WarnContext(ctx, "triumvir: a commit was interrupted", "id", t.loggedID(), "outcome", outcome)
 }
 
 // abort lets the databases roll back, also after the end of ctx. The transaction is no longer open.

@@ -157,6 +157,9 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		}
 	}()
 	err = tasks.ErrInterrupted
+	if t.mayBeAlone && t.client.drivers[b.Participant] == d {
+		return shared, t.beginAlone(ctx, shared)
+	}
 	return shared, t.begin(ctx, &b.Branch, &shared.Plain, d)
 }
 
@@ -173,15 +176,19 @@ func (t *Transaction) seal() error {
 				"context commits by itself: pass ctx, in GORM with WithContext", name)
 		}
 	}
-	if t.localDatabase != nil {
-		return nil // It commits by itself.
+	if t.localDatabase == nil && !t.mayBeAlone { // Those may commit by themselves.
+		t.addBranches()
 	}
+	return nil
+}
+
+// addBranches adds the parts of the registered databases. It needs the lock.
+func (t *Transaction) addBranches() {
 	for name, shared := range t.branches {
 		if t.parts[name], t.prepared = preparedFields, append(t.prepared, name); shared.IsPrompt && shared.Kind == "postgres" {
 			t.parts[name] = promptFields
 		}
 	}
-	return nil
 }
 
 // prepare prepares the branches in the registered databases, in parallel.

@@ -44,6 +44,11 @@ func (t *Transaction) Enlist(ctx context.Context, participant string, conn branc
 }
 
 func (t *Transaction) runBlock(ctx context.Context, b *branch.Branch, conn branch.Conn) (err error) {
+	if t.mayBeAlone {
+		if err := t.useCluster(ctx); err != nil {
+			return err
+		}
+	}
 	driver := passed.DriverOf(conn)
 	if registered := t.client.drivers[b.Participant]; ledger.IsOuter(registered) {
 		take := sourceOf(registered).Acquire

@@ -27,8 +27,12 @@ const (
 )
 
 // Abort aborts a transaction unless it is committed, and returns which it is. The named participants release their
-// locks at once.
+// locks at once. For the id of a one-phase commit, DATABASE/KEY, it asks that database, which must be registered, and
+// not the cluster.
 func (c *Client) Abort(ctx context.Context, id string, participants ...string) (Outcome, error) {
+	if database, key, isKey := splitID(id); isKey {
+		return c.settle(branch.Independent(ctx), database, key)
+	}
 	return c.abort(ctx, id, participants, c.link.Patience, nil)
 }
 

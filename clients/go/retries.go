@@ -21,6 +21,7 @@ type retries struct {
 	until     time.Time
 	pause     tasks.Backoff
 	first     string                  // the id of the first attempt
+	wasRead   bool                    // whether the program has read the id of an attempt
 	isPrompt  bool                    // as in a Transaction
 	wanted    map[string]pools.Source // the connections to take before the work
 	needsTurn bool                    // whether an attempt has waited in vain for a lock or for a connection
@@ -38,9 +39,12 @@ func (r *retries) run(ctx context.Context, work Work) error {
 			return err
 		}
 		r.isPrompt, r.wanted = t.isPrompt, t.needs.Wanted(r.wanted)
-		r.report = t.blocked(err, r.isInTurn)
+		r.wasRead = r.wasRead || t.wasRead.Load()
+		if r.report = t.blocked(err, r.isInTurn); r.report != nil && t.mayBeAlone && len(r.report.Entered) == 1 {
+			r.report = nil // A turn would need the cluster, and the database sees its own deadlocks.
+		}
 		r.needsTurn = r.needsTurn || r.report != nil
-		r.link.Log().WarnContext(ctx, "triumvir: retrying the work", "id", t.id, "error", err)
+		r.link.Log().WarnContext(ctx, "triumvir: retrying the work", "id", cmp.Or(t.loggedID(), t.id), "error", err)
 		if err := r.waitAfter(ctx, err); err != nil {
 			return err
 		}
@@ -55,12 +59,11 @@ func (r *retries) attempt(ctx context.Context, work Work) (*Transaction, error) 
 		r.isInTurn, end = r.takeTurn(ctx, own, r.report, r.until)
 		defer end()
 	}
-	id, err := r.link.NewID(ctx)
-	r.first = cmp.Or(r.first, id)
-	t := r.newTransaction(ctx, id, r.first)
+	t, err := r.newAttempt(ctx, r.first, r.onePhase && !r.wasRead)
+	r.first = t.firstAttempt
 	t.isPrompt, t.needs.Until, t.needs.IsRetried = r.isPrompt, r.until, time.Until(r.until) > pools.BriefWait
 	if err != nil {
-		return t, public(err)
+		return t, err
 	}
 	t.needs.Reserve(branch.Independent(ctx), r.wanted)
 	return t, t.decide(ctx, work)

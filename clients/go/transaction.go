@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
@@ -41,8 +42,14 @@ type Transaction struct {
 	localDatabase    *branch.Database // what is known about it, if the step has a marker
 	isCall           bool             // whether that step is a call
 	isPrompt         bool             // whether its branches tell the cluster that the commit request follows at once
+	mayBeAlone       bool             // whether it has begun without the cluster, and so may commit in one phase
+	guessed          time.Time        // when its id was then made
 	needs            pools.Needs
 	ended            chan struct{}
+
+	// The first to set this decides how a transaction that mayBeAlone commits: id means through the cluster.
+	shownID atomic.Pointer[string]
+	wasRead atomic.Bool // whether the program has asked for an id
 
 	// Only the goroutine that commits uses these.
 	isBound    bool // whether a saga waits for its outcome, so that it needs a commit request even without parts
@@ -84,11 +91,44 @@ func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *T
 	}
 }
 
-// ID returns the id of this attempt.
-func (t *Transaction) ID() string { return t.id }
+// newAttempt returns a transaction even with its error. firstAttempt is empty if this is the first.
+func (c *Client) newAttempt(ctx context.Context, firstAttempt string, mayBeAlone bool) (*Transaction, error) {
+	if !mayBeAlone {
+		id, err := publicly(c.link.NewID(ctx))
+		return c.newTransaction(ctx, id, cmp.Or(firstAttempt, id)), err
+	}
+	id := c.link.GuessID()
+	// The clock of the first attempt may have been ahead.
+	t := c.newTransaction(ctx, id, min(cmp.Or(firstAttempt, id), id))
+	t.mayBeAlone, t.guessed = true, time.Now()
+	return t, ctx.Err()
+}
 
-// FirstAttempt returns the id of the first attempt at the same work.
-func (t *Transaction) FirstAttempt() string { return t.firstAttempt }
+// ID returns the id of this attempt. With [Config].OnePhase, a call before the commit makes the transaction go through
+// the cluster. After a one-phase commit, the id is DATABASE/KEY, or only a key if nothing was written.
+func (t *Transaction) ID() string {
+	t.wasRead.Store(true)
+	t.shownID.CompareAndSwap(nil, &t.id)
+	return *t.shownID.Load()
+}
+
+// FirstAttempt returns the id of the first attempt at the same work. For [Config].OnePhase, it counts as a call of ID.
+func (t *Transaction) FirstAttempt() string {
+	if id := t.ID(); t.firstAttempt == t.id {
+		return id
+	}
+	return t.firstAttempt
+}
+
+// loggedID is empty while the transaction may still commit in one phase. The cluster would then call its id aborted.
+func (t *Transaction) loggedID() string {
+	if shown := t.shownID.Load(); shown != nil {
+		return *shown
+	} else if t.mayBeAlone {
+		return ""
+	}
+	return t.id
+}
 
 // OnCommit calls hook once the transaction is committed, and not at all otherwise. If a hook panics, the later
 // ones still run.
@@ -127,7 +167,7 @@ func (t *Transaction) change(what string, f func() error) error {
 	if t.phase != open {
 		if t.phase != aborted {
 			// A goroutine that nobody waits for has nobody to tell.
-			t.client.link.Log().Error("triumvir: work came too late for its transaction", "id", t.id, "work", what)
+			t.client.link.Log().Error("triumvir: work came too late for its transaction", "id", t.loggedID(), "work", what)
 		}
 		return branch.ErrEnded
 	}
@@ -223,7 +263,7 @@ func (t *Transaction) end(ctx context.Context, as phase, results json.RawMessage
 	t.needs.Close()
 	if held := t.client.testLedger; held != nil && !t.isForeign {
 		if err := held.End(t.id, as == committed); err != nil {
-			t.client.link.Log().ErrorContext(ctx, "triumvir: a savepoint in the test's transaction cannot be ended", "id", t.id, "error", err)
+			t.client.link.Log().ErrorContext(ctx, "triumvir: a savepoint in the test's transaction cannot be ended", "id", t.loggedID(), "error", err)
 		}
 	}
 }

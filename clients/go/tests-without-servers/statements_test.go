@@ -55,3 +55,7 @@ func TestTheSharedStatements(t *testing.T) {
 		}
 	}
 }
+
+func TestTheCopyOfTheStatementsForOnePhase(t *testing.T) {
+	equal(t, string(must(os.ReadFile("../internal/branch/one-phase.json"))), string(must(os.ReadFile("../../one-phase.json"))))
+}

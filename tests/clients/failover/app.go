@@ -59,7 +59,9 @@ func plan(orders database) triumvir.Plan {
 func main() {
 	ctx, kind := context.Background(), os.Args[1]
 	orders, stock := open(kind, "orders"), open(kind, "stock")
-	client := must(triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders.registered, "stock": stock.registered}}))
+	databases := map[string]any{"orders": orders.registered, "stock": stock.registered}
+	client := must(triumvir.New(triumvir.Config{Databases: databases}))
+	onePhase := must(triumvir.New(triumvir.Config{Databases: databases, OnePhase: true}))
 	go func() { log.Fatal(client.Saga(kind).Work(ctx, plan(orders))) }()
 
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
@@ -70,12 +72,16 @@ func main() {
 		}
 		work := func(ctx context.Context, t *triumvir.Transaction) error {
 			err := t.In(ctx, "orders", func(ctx context.Context) error { return orders.insert(ctx, name) }, options...)
-			if err != nil || how == "single" {
+			if err != nil || how == "single" || how == "one-phase" {
 				return err
 			}
 			return stock.insert(ctx, name)
 		}
-		go func() { fmt.Println("order", name, outcome(client.Transact(ctx, work))) }()
+		transact := client.Transact
+		if how == "one-phase" {
+			transact = onePhase.Transact
+		}
+		go func() { fmt.Println("order", name, outcome(transact(ctx, work))) }()
 	}
 }
 

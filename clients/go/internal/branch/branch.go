@@ -75,7 +75,8 @@ type Branch struct {
 	snapshot
 	conn           Conn
 	marker         *Marker
-	key            any // of the connection
+	commits        *commitTable // if it has begun without the cluster, and so may commit in one phase
+	key            any          // of the connection
 	wasReadOnly    atomic.Bool
 	isChanged      bool // whether the application has changed a setting of the session
 	hasEnded       bool // see FoundEnded
@@ -135,8 +136,8 @@ func (b *Branch) interrupted(ctx context.Context, err error) error {
 	return err
 }
 
-// outlasting returns a context that ends a while after ctx. Drivers close a connection to interrupt a statement.
-func outlasting(ctx context.Context) (context.Context, context.CancelFunc) {
+// Outlasting returns a context that ends a while after ctx. Drivers close a connection to interrupt a statement.
+func Outlasting(ctx context.Context) (context.Context, context.CancelFunc) {
 	if ctx.Done() == nil {
 		return ctx, func() {}
 	}
@@ -147,13 +148,15 @@ func outlasting(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // Prepare outlasts ctx for a while. Otherwise the abort could overtake it, and the rows would stay locked.
 func (b *Branch) Prepare(ctx context.Context) error {
-	ctx, cancel := outlasting(ctx)
+	ctx, cancel := Outlasting(ctx)
 	defer cancel()
 	return b.finish(ctx)
 }
 
-func (b *Branch) finish(ctx context.Context) error {
-	err := b.prepare(ctx)
+func (b *Branch) finish(ctx context.Context) error { return b.explainEnd(b.prepare(ctx)) }
+
+// explainEnd is explain for statements that need the guard.
+func (b *Branch) explainEnd(err error) error {
 	if sqlState(err) == "34000" {
 		return b.FoundEnded()
 	}
@@ -176,7 +179,10 @@ func (b *Branch) Close(ctx context.Context) {
 func (b *Branch) release(keep bool) {
 	// The pool's next user must get neither the application's settings, nor what may be the former primary.
 	if keep = keep && (b.IsOwn || !(b.isChanged || b.wasReadOnly.Load())); !keep {
-		b.Database.forget(b.key)
+		b.Database.checked.forget(b.key)
+		if b.commits != nil {
+			b.commits.forget(b.key)
+		}
 	}
 	b.conn.Release(keep)
 	b.conn = nil

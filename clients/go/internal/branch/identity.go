@@ -3,25 +3,21 @@ package branch
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 )
-
-// Keys keep closed connections in memory, so there is a limit.
-const checkedMax = 1000
 
 // A Cluster can be asked again about a participant.
 type Cluster interface {
 	Describe(ctx context.Context, participant string) (*Database, error)
 }
 
-// A Database is what the cluster says about a participant.
+// A Database is what the cluster says about a participant, or what [Markers] has found out without it.
 type Database struct {
 	Kind     string
 	Identity *struct{ Query, Value string } // absent in older clusters, and before the adapter has connected
 
-	// For local steps: the statements for triumvir_step.
+	// For local steps and one-phase commits: the statements for their table.
 	markers *markerSQL
 
 	semiSync semiSync
@@ -31,49 +27,28 @@ type Database struct {
 	// See [Shared.Spare].
 	noSpareUntil atomic.Pointer[time.Time]
 
-	mu      sync.Mutex
-	checked map[any]string // the keys of the connections that lead to it, each with its mysql.server
+	checked byConnection[string] // the connections that lead to it, each with its mysql.server
 }
 
 func (d *Database) isChecked(key any) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	_, is := d.checked[key]
+	_, is := d.checked.load(key)
 	return d.Identity == nil || is
 }
 
 func (d *Database) serverOf(key any) string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.checked[key]
-}
-
-func (d *Database) forget(key any) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.checked, key)
-}
-
-func (d *Database) setChecked(key any, server string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.checked == nil || len(d.checked) >= checkedMax {
-		d.checked = map[any]string{}
-	}
-	if key != nil {
-		d.checked[key] = server
-	}
+	server, _ := d.checked.load(key)
+	return server
 }
 
 // identify makes sure that the connection leads to the participant's database. Work that is prepared in another one
-// would stay there for ever. ask runs the query outside a transaction.
+// would stay there for ever. ask runs the query, whose failure must not end a transaction.
 func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, query string) (string, error)) error {
 	for isFresh := false; !b.Database.isChecked(b.key); isFresh = true {
 		identity := b.Database.Identity
 		found, err := ask(ctx, identity.Query)
 		switch {
 		case err == nil && found == identity.Value:
-			b.Database.setChecked(b.key, "")
+			b.Database.checked.store(b.key, "")
 			return nil
 		case sqlState(err) == "42501":
 			if isFresh {

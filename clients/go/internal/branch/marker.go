@@ -15,7 +15,7 @@ type Pipeline interface {
 	Queue(ctx context.Context, before, statement, after string, args ...string) error
 }
 
-// A Marker is a row of triumvir_step.
+// A Marker is a row of triumvir_step. One of triumvir_commit has only ID and AtMillis, and IsRefusal if it is a tombstone.
 type Marker struct {
 	ID, Kind, Saga, Step string
 	AtMillis             int64
@@ -30,48 +30,57 @@ func (m *Marker) values() values {
 	}
 }
 
-// inPostgres inserts the marker after another statement, and commits.
-func (m *Marker) inPostgres(ctx context.Context, conn Session, statements *markerSQL, before string) error {
-	var args []string
+// insert returns the marker's statement. If it isBound, the values are parameters, so that the text is always the same.
+func (m *Marker) insert(statements *markerSQL, isBound bool) (insert call, err error) {
 	write := quoted
-	pipeline, isPipeline := conn.(Pipeline)
-	if isPipeline {
+	if isBound {
 		write = func(value string) string {
-			args = append(args, value)
-			return fmt.Sprint("$", len(args))
+			insert.args = append(insert.args, value)
+			return fmt.Sprint("$", len(insert.args))
 		}
 	}
-	insert, err := statements.fill(m.values(), write, statements.Insert)
+	texts, err := statements.fill(m.values(), write, statements.Insert)
+	insert.text = texts[0]
+	return insert, err
+}
+
+// inPostgres inserts the marker after another statement, and commits.
+func (m *Marker) inPostgres(ctx context.Context, conn Session, statements *markerSQL, before string) error {
+	pipeline, isPipeline := conn.(Pipeline)
+	insert, err := m.insert(statements, isPipeline)
 	if err != nil {
 		return err
 	}
 	if !isPipeline {
-		return explainAge(commitUnwarned(ctx, conn, before+"; "+insert[0]+"; COMMIT"))
+		return statements.explainAge(commitUnwarned(ctx, conn, before+"; "+insert.text+"; COMMIT"))
 	}
 	wire := wireOf(conn)
 	if wire == nil {
 		return errOtherPgx
 	}
-	return explainAge(wire.commit(ctx, func() error { return pipeline.Queue(ctx, before, insert[0], "COMMIT", args...) }))
+	queue := func() error { return pipeline.Queue(ctx, before, insert.text, "COMMIT", insert.args...) }
+	return statements.explainAge(wire.commit(ctx, queue))
 }
 
 func (m *Marker) inMySQL(ctx context.Context, conn Session, statements *markerSQL) error {
-	insert, err := statements.fill(m.values(), quoted, statements.Insert)
+	insert, err := m.insert(statements, false)
 	if err != nil {
 		return err
 	}
 	// It waits for the commit of an earlier attempt.
-	return explainAge(execLingering(ctx, conn, insert...))
+	return statements.explainAge(execLingering(ctx, conn, insert.text))
 }
 
 // explainAge names the failure of an old attempt. Its insert fails, and does not just write no row, so that COMMIT can
 // follow in the same round trip.
-func explainAge(err error) error {
-	if sqlState(err) == "23502" || mysqlNumber(err) == myNotNull {
-		return fmt.Errorf("triumvir: the attempt is more than a day old by the clock of the database (%w)", err)
+func (p purpose) explainAge(err error) error {
+	if isNullKey(err) {
+		return fmt.Errorf("triumvir: %s (%w)", p.tooOld, err)
 	}
 	return err
 }
+
+func isNullKey(err error) bool { return sqlState(err) == "23502" || mysqlNumber(err) == myNotNull }
 
 // CommitWith follows Seal, in the place of Prepare. After an error, only [Markers.Read] can tell the outcome.
 func (s *Shared) CommitWith(ctx context.Context, marker *Marker) error {

@@ -22,7 +22,7 @@ const (
 	mysqlWritable = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
 )
 
-// Markers is the table triumvir_step of one database, outside the transactions of steps.
+// Markers is the table triumvir_step or triumvir_commit of one database, outside the transactions of the application.
 type Markers struct {
 	Name string
 	Take func(context.Context) (Session, error)
@@ -31,35 +31,47 @@ type Markers struct {
 	exists   atomic.Bool              // while the table is known to exist
 }
 
-// Open finds out which server this is, and creates the table, unless it has done so before.
+// Open finds out which server this is, and creates triumvir_step, unless it has done so before.
 // It gets the cluster's statements from load. The other methods follow its success.
 func (m *Markers) Open(ctx context.Context, load func(ctx context.Context, into any) error) (*Database, error) {
 	if m.exists.Load() {
 		return m.database.Load(), nil
 	}
-	var all struct{ Postgres, MariaDB markerSQL }
+	var all allSQL
 	if err := load(ctx, &all); err != nil {
 		return nil, err
 	}
+	database, err := m.open(ctx, &all, forSteps, func(d *Database, conn Session) error { return d.tableOn(conn).create(ctx) })
+	if err != nil {
+		return nil, err
+	}
+	return database, nil
+}
+
+// open finds out which server this is, and calls find. If only that fails, it also returns the database.
+func (m *Markers) open(ctx context.Context, all *allSQL, why purpose, find func(*Database, Session) error) (*Database, error) {
 	conn, err := m.Take(ctx)
 	if err != nil {
 		return nil, err
 	}
 	// For a query, some drivers prepare a statement, which fails behind a pooler.
 	rows, err := conn.Exec(ctx, "SELECT 1 WHERE version() LIKE 'PostgreSQL%'")
+	if err != nil {
+		conn.Release(false)
+		return nil, err
+	}
 	database := &Database{Kind: "postgres", markers: &all.Postgres}
 	if rows == 0 {
 		database.Kind, database.markers = "mariadb", &all.MariaDB
 	}
-	if t := database.tableOn(conn); err == nil {
-		err = m.explainDenial(t, t.create(ctx))
-	}
+	database.markers.purpose = why
+	err = m.explainDenial(database.tableOn(conn), find(database, conn))
 	if err == nil && database.Kind != "postgres" {
 		// Even a query may have begun a transaction.
 		err = execAll(ctx, conn, "ROLLBACK AND NO CHAIN")
 	}
 	if conn.Release(err == nil); err != nil {
-		return nil, err
+		return database, err
 	}
 	m.database.Store(database)
 	m.exists.Store(true)
@@ -77,15 +89,25 @@ func (t table) create(ctx context.Context) error {
 	// It can fail because another worker does the same.
 	failure := t.exec(ctx, create...)
 	if err := t.find(ctx); err != nil || t.fullName == "" {
-		return cmp.Or(failure, err, errors.New("triumvir: the table triumvir_step cannot be found after its creation"))
+		return cmp.Or(failure, err, fmt.Errorf("%w after its creation", t.notFound()))
 	}
 	return nil
 }
 
+var errNotFound = errors.New("cannot be found")
+
+func (p purpose) notFound() error {
+	return fmt.Errorf("triumvir: the table %s %w", p.table, errNotFound)
+}
+
+func isDenial(err error) bool {
+	return sqlState(err) == "42501" || sqlState(err) == "3F000" || slices.Contains(denials, mysqlNumber(err))
+}
+
 func (m *Markers) explainDenial(t table, err error) error {
-	if sqlState(err) == "42501" || sqlState(err) == "3F000" || slices.Contains(denials, mysqlNumber(err)) {
-		return fmt.Errorf("triumvir: %s: this user may not create or use the table for local steps (%w). Create it, and "+
-			"grant SELECT, INSERT and DELETE on it: %s", m.Name, err, strings.Join(t.Create, "; "))
+	if isDenial(err) {
+		return fmt.Errorf("triumvir: %s: this user may not create or use the table for %s (%w). Create it, and "+
+			"grant SELECT, INSERT and DELETE on it: %s", m.Name, t.feature, err, strings.Join(t.Create, "; "))
 	}
 	return err
 }
@@ -107,7 +129,7 @@ func (t table) find(ctx context.Context) (err error) {
 
 func isMissing(err error) bool { return sqlState(err) == "42P01" || mysqlNumber(err) == myNoTable }
 
-// A table is triumvir_step on one connection.
+// A table is that of the markers, on one connection.
 type table struct {
 	*markerSQL
 	conn       Session
@@ -151,10 +173,9 @@ func (m *Markers) use(ctx context.Context, f func(table) error) error {
 	return m.explainDenial(t, err)
 }
 
-// Read returns nil if no marker with this id is committed. A marker that it returns survives a failover.
-func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
-	var text string
-	err := m.use(ctx, func(t table) (err error) {
+// read returns "" if no marker with this id is committed. A marker that it returns without an error survives a failover.
+func (m *Markers) read(ctx context.Context, kind, id string) (text string, err error) {
+	err = m.use(ctx, func(t table) (err error) {
 		query, err := t.fill(values{"id": id}, quoted, t.Read)
 		if err != nil {
 			return err
@@ -170,6 +191,12 @@ func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
 		}
 		return t.confirm(ctx, kind)
 	})
+	return text, err
+}
+
+// Read is read for the marker of a step. It returns nil if there is none.
+func (m *Markers) Read(ctx context.Context, kind, id string) (*Marker, error) {
+	text, err := m.read(ctx, kind, id)
 	if err != nil || text == "" {
 		return nil, err
 	}

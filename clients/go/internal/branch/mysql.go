@@ -40,6 +40,8 @@ type mysql struct {
 	startFailure error
 	// "mariadb" or "mysql", once it is known.
 	server string
+	// Whether it has begun alone, and has left the session's lock timeout as it is.
+	hasOwnTimeout bool
 }
 
 func (m *mysql) xa(verb string) string {
@@ -50,6 +52,9 @@ func (m *mysql) begin(ctx context.Context) error {
 	timeout := mysqlTimeout
 	if m.HasOnce {
 		timeout = mysqlForOnce
+	}
+	if m.commits != nil {
+		return m.beginAlone(ctx, mysqlRemember+timeout)
 	}
 	if m.Database.isUsual.Load() && !m.Database.isChecked(m.key) {
 		// Each branch in MariaDB has a new connection, so its check shares this round trip. The server refuses the 2.
@@ -85,12 +90,12 @@ func (m *mysql) recognize(ctx context.Context) error {
 		err = m.findServer(ctx)
 	}
 	if err == nil {
-		m.Database.setChecked(m.key, m.server)
+		m.Database.checked.store(m.key, m.server)
 	}
 	return err
 }
 
-// ask runs a query outside the transaction, and learns in the same round trip which server this is.
+// ask runs a query, and learns in the same round trip which server this is.
 func (m *mysql) ask(ctx context.Context, query string) (string, error) {
 	text, err := m.conn.Ask(ctx, "SELECT CONCAT_WS('/', "+mysqlServer+", @@autocommit + 0, ("+query+"))")
 	if err != nil {
@@ -99,7 +104,7 @@ func (m *mysql) ask(ctx context.Context, query string) (string, error) {
 	m.server, text, _ = strings.Cut(text, "/")
 	autocommit, text, _ := strings.Cut(text, "/")
 	m.Database.isUsual.Store(m.server == "mariadb" && autocommit == "1" && text == m.Database.Identity.Value)
-	if autocommit == "0" {
+	if autocommit == "0" && !m.hasStarted {
 		// The query may have begun a transaction.
 		err = m.exec(ctx, "ROLLBACK AND NO CHAIN")
 	}
@@ -143,14 +148,18 @@ func (m *mysql) prepare(ctx context.Context) error {
 	keep, end, prepare := m.server == "mysql", m.xa("END"), m.xa("PREPARE")
 	statements := []string{marker, mysqlRestore, end, prepare}
 	if !keep {
-		// One round trip. It stops at the first error.
-		statements = []string{fmt.Sprintf("BEGIN NOT ATOMIC %s; %s; %s; END", marker, end, prepare)}
+		statements = []string{compound(marker, end, prepare)}
 	}
 	if err := execLingering(ctx, m.conn, statements...); err != nil {
 		return err
 	}
 	m.release(keep)
 	return nil
+}
+
+// compound joins statements for one round trip to MariaDB, which stops at the first error.
+func compound(statements ...string) string {
+	return "BEGIN NOT ATOMIC " + strings.Join(statements, "; ") + "; END"
 }
 
 func (m *mysql) rollBack(ctx context.Context) error {

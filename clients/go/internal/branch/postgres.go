@@ -44,7 +44,7 @@ func (p postgres) session() Session {
 
 // guard names a holdable cursor that fails when COMMIT evaluates it. After any end of the transaction, CLOSE fails.
 func (p postgres) guard() string {
-	if p.IsLocal {
+	if p.IsLocal || p.commits != nil {
 		return "triumvir_guard" // so that its CLOSE is always the same statement
 	}
 	return "triumvir_" + strings.ReplaceAll(p.Txn, "-", "")
@@ -59,7 +59,11 @@ func (p postgres) first() (first []string) {
 }
 
 func (p postgres) guards() (first []string) {
-	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || pg_backend_pid())::int")
+	backend := "pg_backend_pid()"
+	if p.commits != nil {
+		backend += "::text" // Without the cast, the planner parses and inlines the operator's function each time.
+	}
+	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || "+backend+")::int")
 	if p.IsLocal {
 		return append(first, fmt.Sprintf(localTimeout, p.StepTimeout.Milliseconds()))
 	}
@@ -70,6 +74,9 @@ func (p postgres) guards() (first []string) {
 }
 
 func (p postgres) begin(ctx context.Context) error {
+	if p.commits != nil {
+		return p.beginAlone(ctx)
+	}
 	err := p.identify(ctx, p.askIdentity)
 	if err == nil {
 		err = p.conn.Begin(ctx, p.first())

@@ -211,7 +211,7 @@ func (s *Shared) rollBackTo(ctx context.Context, point *Point) error {
 }
 
 func (s *Shared) control(ctx context.Context, verb string, point *Point) error {
-	later, cancel := outlasting(ctx)
+	later, cancel := Outlasting(ctx)
 	defer cancel()
 	switch err := s.exec(later, verb+point.label()); {
 	case err == nil:

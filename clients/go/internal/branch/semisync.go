@@ -58,6 +58,11 @@ func (s *semiSync) commit(ctx context.Context, conn Session, statements ...strin
 	if err := execLingering(ctx, conn, statements...); err != nil {
 		return err
 	}
+	return s.check(ctx, conn, before)
+}
+
+// check follows a commit that has succeeded, and fails unless that was clean.
+func (s *semiSync) check(ctx context.Context, conn Session, before *semiSyncStatus) error {
 	if before != nil && !before.isOn && time.Since(before.at) < offFor {
 		return uninterrupted(ctx)
 	}

@@ -61,7 +61,7 @@ func (s *Shared) remember(ctx context.Context, from origin, statement string, ar
 
 // show returns "" for a setting that the session does not know yet. That is also its value after a transaction.
 func (s *Shared) show(ctx context.Context, name string) (string, error) {
-	ctx, cancel := outlasting(ctx)
+	ctx, cancel := Outlasting(ctx)
 	defer cancel()
 	if !s.isUnguarded {
 		return s.conn.Ask(ctx, "SELECT current_setting('"+name+"', true)")

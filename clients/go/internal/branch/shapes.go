@@ -22,6 +22,16 @@ func get(v reflect.Value, name, result string) reflect.Value {
 	return reflect.Value{}
 }
 
+// field returns the zero Value unless v is a struct, or points to one, that has this field with this type.
+func field(v reflect.Value, name, typeName string) reflect.Value {
+	if v = reflect.Indirect(v); v.Kind() == reflect.Struct {
+		if found := v.FieldByName(name); found.IsValid() && found.Type().String() == typeName {
+			return found
+		}
+	}
+	return reflect.Value{}
+}
+
 // hasTexts reports whether t is a struct in which these fields are strings.
 func hasTexts(t reflect.Type, names ...string) bool {
 	if t.Kind() != reflect.Struct {

@@ -31,6 +31,9 @@ type Shared struct {
 	// Only the one who has filled busy uses these.
 	points  []*Point
 	failure error // of a statement, until a rollback to a savepoint takes it back
+	// Whether a write has succeeded, and whether a statement may have changed the role or the access mode.
+	hasWritten, hasSet bool
+	isBlind            bool // whether Choose has found that its driver hides warnings
 }
 
 // Share returns a branch that only the caller may use, until Yield.
@@ -115,6 +118,8 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, args []a
 		}
 		s.failure = errors.New("a panic in the driver")
 		s.failure = s.interrupted(ctx, s.explain(send()))
+		s.hasWritten = s.hasWritten || facts.Writes && s.failure == nil
+		s.hasSet = s.hasSet || facts.MaySet || facts.Verb == sqltext.SetTransaction
 		if failure := s.failure; facts.HasNowait && (sqlState(failure) == "55P03" || slices.Contains(lockRefusals, mysqlNumber(failure))) {
 			s.nowait.Store(&failure)
 		}

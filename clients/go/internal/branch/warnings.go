@@ -51,6 +51,19 @@ func commitUnwarned(ctx context.Context, conn Session, text string) error {
 	return execAll(ctx, conn, text)
 }
 
+// hidesWarnings reports whether commitUnwarned could not see them.
+func hidesWarnings(conn Session) bool {
+	hides := true
+	if below, ok := conn.(rawSession); ok {
+		_ = below.Raw(func(raw any) error {
+			raw = innermost(raw)
+			hides = noticesOf(raw) == nil && wireOf(raw) == nil
+			return nil
+		})
+	}
+	return hides
+}
+
 type rawSession interface{ Raw(func(any) error) error }
 
 // pgxWire has the public methods with which pgx 5 sends and receives single messages. Its handler for warnings can
@@ -58,6 +71,7 @@ type rawSession interface{ Raw(func(any) error) error }
 type pgxWire struct {
 	sendQuery, flush, receive reflect.Value
 	conn                      pgConn
+	owner                     reflect.Value // the pgx.Conn
 }
 
 type pgConn interface {
@@ -77,12 +91,14 @@ func (e serverError) SQLState() string { return e.state }
 // wireOf takes a connection of pgx's stdlib, or one that gives its pgx.Conn in the same way. It returns nil for others,
 // and for a version of pgx with other methods.
 func wireOf(raw any) *pgxWire {
-	conn := get(get(reflect.ValueOf(raw), "Conn", "*pgx.Conn"), "PgConn", "*pgconn.PgConn")
+	owner := get(reflect.ValueOf(raw), "Conn", "*pgx.Conn")
+	conn := get(owner, "PgConn", "*pgconn.PgConn")
 	frontend := get(conn, "Frontend", "*pgproto3.Frontend")
 	w := &pgxWire{
 		sendQuery: method(frontend, "SendQuery", "func(*pgproto3.Query)"),
 		flush:     method(frontend, "Flush", "func() error"),
 		receive:   method(conn, "ReceiveMessage", "func(context.Context) (pgproto3.BackendMessage, error)"),
+		owner:     owner,
 	}
 	if !w.sendQuery.IsValid() || !w.flush.IsValid() || !w.receive.IsValid() || !hasTexts(w.sendQuery.Type().In(0).Elem(), "String") {
 		return nil
@@ -111,8 +127,9 @@ func (w *pgxWire) commit(ctx context.Context, queue func() error) error {
 	err, _ := w.flush.Call(nil)[0].Interface().(error)
 	stop()
 	var failure, warned error
+	arguments := []reflect.Value{reflect.ValueOf(&ctx).Elem()} // As an interface, it needs no conversion in each call.
 	for err == nil {
-		results := w.receive.Call([]reflect.Value{reflect.ValueOf(ctx)})
+		results := w.receive.Call(arguments)
 		if err, _ = results[1].Interface().(error); err != nil {
 			break
 		}
@@ -127,13 +144,31 @@ func (w *pgxWire) commit(ctx context.Context, queue func() error) error {
 				warned = fmt.Errorf("%w: %v", ErrUnconfirmed, message.FieldByName("Message"))
 			}
 		case "ErrorResponse":
-			failure = serverError{message.FieldByName("Code").String(), message.FieldByName("Message").String()}
+			failure = w.errorOf(message)
 		case "ReadyForQuery":
 			return cmp.Or(failure, warned)
 		}
 	}
 	w.abandon(ctx)
 	return err
+}
+
+// errorOf returns a *pgconn.PgError, as pgx's own commit does for a deferred constraint. Only the signature of a setting
+// leads to that type.
+func (w *pgxWire) errorOf(report reflect.Value) error {
+	handler := field(get(w.owner, "Config", "*pgx.ConnConfig"), "OnPgError", "pgconn.PgErrorHandler")
+	if handler.Kind() == reflect.Func && handler.Type().NumIn() == 2 && handler.Type().In(1).String() == "*pgconn.PgError" {
+		own := reflect.New(handler.Type().In(1).Elem())
+		for _, from := range reflect.VisibleFields(report.Type()) {
+			if to := field(own, from.Name, from.Type.String()); to.CanSet() {
+				to.Set(report.FieldByIndex(from.Index))
+			}
+		}
+		if err, _ := own.Interface().(error); sqlState(err) != "" {
+			return err
+		}
+	}
+	return serverError{report.FieldByName("Code").String(), report.FieldByName("Message").String()}
 }
 
 // isReadable reports whether a message is valid, and has the fields of a report if and only if it has the name of one.

@@ -90,6 +90,14 @@ func (l *Link) NewID(ctx context.Context) (string, error) {
 	return l.Begin(ctx, nil)
 }
 
+// GuessID asks nobody. It uses the cluster's clock however old that is, or else that of this machine.
+func (l *Link) GuessID() string {
+	if clock := l.clock.Load(); clock != nil {
+		return clock.newID()
+	}
+	return newUUID(7, time.Now().UnixMilli())
+}
+
 // Naming returns the body of a request about these participants.
 func Naming(participants []string) jsontext.Fields {
 	return jsontext.Fields{"participants": jsontext.Must(append([]string{}, participants...))}

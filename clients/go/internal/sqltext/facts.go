@@ -29,6 +29,7 @@ type Facts struct {
 	SetsSession bool   // whether a setting outlasts the transaction
 	MaySet      bool   // whether it has SET or set_config
 	OnlyReads   bool   // whether it is one statement that writes nothing, unless a function does
+	Writes      bool   // whether it is one INSERT, UPDATE, DELETE or MERGE
 	HasNowait   bool
 }
 
@@ -45,6 +46,7 @@ func Read(text string, dialect Dialect) Facts {
 		isLocal := len(head) > 1 && (dialect == Postgres && head[1] == "local" || head[1] == "constraints" || head[1] == "statement")
 		facts.SetsSession = facts.SetsSession || verb == Set && !isLocal
 		facts.OnlyReads = count == 0 && slices.Contains([]string{"select", "show", "set"}, head[0])
+		facts.Writes = count == 0 && slices.Contains([]string{"insert", "update", "delete", "merge"}, head[0])
 		if count++; dialect == MySQL && count > 1 {
 			return
 		}
