@@ -5,6 +5,7 @@ import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from unittest import mock
 
 import django
 import servers
@@ -15,6 +16,8 @@ from gateway import gateway
 
 from triumvir import NotPrepared, Refused, Triumvir, Unknown
 from triumvir.django import atomic, client, current
+from triumvir.one_phase.table import CommitTable, statements
+from triumvir.sql.standby import Standby
 
 APP, BACKENDS, REDIS, REPLICA = sys.argv[1:]
 SERVER = {key.upper(): value for key, value in servers.MYSQL.items() if servers.IS_MYSQL}
@@ -123,6 +126,31 @@ def adopted():
             increment()
 
 
+def one_phase():
+    def without_answer(self, session, steps):
+        yield from steps
+        raise ConnectionResetError
+
+    def commit():
+        with atomic("default") as transaction:
+            increment()
+        assert transaction.id.startswith("stock/")
+
+    servers.query("stock", "drop table if exists triumvir_commit")
+    servers.query("stock", *statements()["mariadb" if servers.IS_MYSQL else "postgres"]["create"])
+    if servers.IS_MYSQL:
+        servers.query("stock", "grant delete on triumvir_commit to shop")
+    settings.TRIUMVIR["one_phase"] = True
+    client.cache_clear()
+    with adding(1):
+        commit()
+    with mock.patch.object(Standby, "commit", without_answer):
+        with adding(1):
+            commit()
+        with mock.patch.object(CommitTable, "settle", side_effect=Unknown), adding(1), suppress(Unknown):
+            commit()
+
+
 def before(path, _):
     """Another request reads the row between the PREPARE and the decision."""
     if path.endswith("/commit"):
@@ -138,3 +166,4 @@ with gateway(REPLICA, after, before) as (os.environ["REPLICAS"], _):
     steps()
     if BACKENDS.startswith("triumvir") and not servers.IS_MYSQL:
         adopted()
+    one_phase()

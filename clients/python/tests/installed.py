@@ -4,6 +4,7 @@ import pytest
 
 from triumvir import Triumvir
 from triumvir.cluster import released
+from triumvir.one_phase import table
 
 
 @pytest.fixture(scope="session")
@@ -20,4 +21,4 @@ def test_the_package_has_the_program_the_client_and_the_fixture(triumvir_cluster
 
 
 def test_the_package_has_its_data():
-    assert released.markers().keys() == {"postgres", "mariadb"}
+    assert released.markers().keys() == table.statements().keys() == {"postgres", "mariadb"}

@@ -507,7 +507,9 @@ async def test_an_old_attempt_neither_commits_nor_refuses(flow, triumvir_cluster
 async def test_expired_markers_go_and_needed_ones_stay(flow, monkeypatch, needs_row_log):
     if needs_row_log:
         # The shared server has no binary log.
-        monkeypatch.setattr("triumvir.sagas.markers.READ_COMMITTED", "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1665")
+        monkeypatch.setattr(
+            "triumvir.registered.markers.READ_COMMITTED", "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1665"
+        )
     now, other = int(time.time() * 1000), uuid.uuid4().hex
     # The expired ones need three batches.
     ages = [*[(flow.kind, 8)] * 1001, (flow.kind, 6), (other, 8)]

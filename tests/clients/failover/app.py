@@ -77,7 +77,7 @@ def refuse_if_asked(step):
 
 def blocks(transaction, verb, name):
     yield transaction.at("orders", once=(KIND, name) if verb == "once" else None)
-    if verb != "single":
+    if verb not in ("single", "one-phase"):
         yield transaction.at("stock")
 
 
@@ -94,7 +94,8 @@ def reporting(name):
 
 
 def with_threads():
-    triumvir = Triumvir(databases={name: functools.partial(connect, name) for name in DATABASES})
+    databases = {name: functools.partial(connect, name) for name in DATABASES}
+    triumvir, one_phase = Triumvir(databases=databases), Triumvir(databases=databases, one_phase=True)
     saga = triumvir.saga(KIND)
 
     @saga.local("orders", **POLICY)
@@ -109,7 +110,6 @@ def with_threads():
     def check(step, orders):
         refuse_if_asked(step)
 
-    @triumvir.transaction
     def order(transaction, verb, name):
         for block in blocks(transaction, verb, name):
             with block as database:
@@ -117,7 +117,7 @@ def with_threads():
 
     def handle(verb, name):
         with reporting(name):
-            order(verb, name)
+            (one_phase if verb == "one-phase" else triumvir).transact(order, verb, name)
 
     with saga.working(ATTEMPTS_AT_ONCE):
         for line in sys.stdin:
@@ -125,7 +125,8 @@ def with_threads():
 
 
 async def with_asyncio():
-    triumvir = AsyncTriumvir(databases={name: functools.partial(connect_async, name) for name in DATABASES})
+    databases = {name: functools.partial(connect_async, name) for name in DATABASES}
+    triumvir, one_phase = AsyncTriumvir(databases=databases), AsyncTriumvir(databases=databases, one_phase=True)
     saga = triumvir.saga(KIND)
 
     @saga.local("orders", **POLICY)
@@ -140,7 +141,6 @@ async def with_asyncio():
     async def check(step, orders):
         refuse_if_asked(step)
 
-    @triumvir.transaction
     async def order(transaction, verb, name):
         for block in blocks(transaction, verb, name):
             async with block as database:
@@ -148,7 +148,7 @@ async def with_asyncio():
 
     async def handle(verb, name):
         with reporting(name):
-            await order(verb, name)
+            await (one_phase if verb == "one-phase" else triumvir).transact(order, verb, name)
 
     tasks = []
     async with saga.working(ATTEMPTS_AT_ONCE):

@@ -38,7 +38,7 @@ class AsyncTransaction(Branches):
     """One transaction over several databases, brokers and services."""
 
     def __init__(self, client: AsyncTriumvir, of: Branches) -> None:
-        super().__init__(of.id, of.first_attempt, of.parts, of.results, of._state)
+        super().__init__(of._id, of._first_attempt, of.parts, of.results, of._state)
         self._client = client
 
     @overload
@@ -103,6 +103,8 @@ class Decorator(Protocol):
 
 class AsyncTriumvir(Client):
     """A client of a cluster. All tasks and event loops can share it. Its methods are those of `Triumvir`."""
+
+    _is_async = True
 
     @overload
     def transaction(
@@ -202,9 +204,10 @@ class AsyncTriumvir(Client):
     async def abort(self, txn: str, participants: Sequence[str] = ()) -> Outcome:
         """Aborts a transaction unless it is committed. Returns `aborted`, `committed` or `expired`.
 
-        The cluster forgets the outcome after an hour. Then the answer is `expired`.
+        The cluster forgets the outcome after an hour. Then the answer is `expired`. An id of the form `DATABASE/KEY`
+        is that of a one-phase commit, and is settled in that database.
         """
-        return await run_async(self._cluster.abort(txn, participants, self._cluster.patience))
+        return await run_async(self._settle(txn, participants))
 
     @asynccontextmanager
     async def _attempt(self, first_attempt: str | None) -> AsyncIterator[AsyncTransaction]:

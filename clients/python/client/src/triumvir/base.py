@@ -12,10 +12,13 @@ from typing import Any
 from .cluster.connections import Connections
 from .cluster.credentials import Credentials
 from .cluster.data import LEASE_LEVEL
-from .cluster.exchange import ABORT_PATIENCE, Cluster
+from .cluster.exchange import ABORT_PATIENCE, Cluster, Outcome
 from .cluster.requests import Requests
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
-from .ids import checked_id, checked_name
+from .ids import Clock, checked_id, checked_name, one_phase_id
+from .one_phase.choice import choose
+from .one_phase.held import OnePhaseHeld
+from .one_phase.table import CommitTable
 from .registered import held, sources
 from .registered.independent import independent, is_inside_work
 from .sql.inbox import count_abort
@@ -25,17 +28,17 @@ from .transactions.attempts import Attempts
 from .transactions.branches import Branches
 from .transactions.context import Entry, around, check_joins
 from .transactions.release import release, trace
-from .transactions.state import Phase, State
+from .transactions.state import PHASES, OnePhase, State
 from .transactions.terms import Terms
 from .transactions.turns import Turns
 
 log = logging.getLogger("triumvir")
 
-PHASES: dict[str, Phase] = {"aborted": "aborted", "committed": "committed", "expired": "unknown"}
-
 
 class Client:
     """The settings of a client."""
+
+    _is_async = False
 
     def __init__(
         self,
@@ -46,6 +49,7 @@ class Client:
         databases: Mapping[str, Any] | None = None,
         retry_on: Sequence[type[Exception]] = (),
         patience: float = 60.0,
+        one_phase: bool = False,
     ) -> None:
         """Connects to a cluster as soon as the client is used.
 
@@ -60,12 +64,15 @@ class Client:
         - `retry_on`: errors after which `transact` does the work again, in addition to deadlocks, lock timeouts and
           lost connections.
         - `patience`: for how many seconds a call that fails is repeated.
+        - `one_phase`: whether a transaction that writes to only one registered database commits without the cluster, as
+          in docs/use/one-phase.md.
         """
         self._cluster = Cluster(replicas, patience, Connections(Credentials(credentials, token_file, replicas)))
         self._sagas = Requests(self._cluster)
         self._databases = {checked_name(name): sources.register(name, one) for name, one in (databases or {}).items()}
         self._cluster.known.update(self._databases)
-        self._retry_on = tuple(retry_on)
+        self._retry_on, self._one_phase = tuple(retry_on), one_phase
+        self._tables: dict[str, CommitTable] = {}
 
     def independent(self) -> AbstractContextManager[None]:
         """A `with` block in which transactions commit by themselves, and do not join the one around it.
@@ -106,12 +113,21 @@ class Client:
     def _state(self) -> State:
         return State(self._cluster, is_strict=bool(self._databases))
 
+    def _may_skip_cluster(self) -> bool:
+        """The fake and a test's outer transaction switch the setting off."""
+        return self._one_phase
+
     def _new(self, first_attempt: str | None) -> Steps[Branches]:
-        first_attempt = first_attempt and checked_id(first_attempt)
-        txn, state = (yield from self._cluster.draw()), self._state()
+        # The cluster would refuse the id of a one-phase commit.
+        first = checked_id(first_attempt) if first_attempt and not one_phase_id(first_attempt) else None
+        if self._may_skip_cluster():
+            txn, state = self._cluster.guess(), self._state()
+            state.one_phase = OnePhase(Clock(txn), is_id_read=bool(first_attempt))
+        else:
+            txn, state = (yield from self._cluster.draw()), self._state()
         # An earlier attempt may have failed because its PREPARE was slow.
         state.commit.may_be_prompt = not first_attempt
-        return Branches(txn, first_attempt or txn, {}, {}, state)
+        return Branches(txn, first or txn, {}, {}, state)
 
     def _foreign(self, txn: str) -> Branches:
         txn, state = checked_id(txn), self._state()
@@ -120,7 +136,20 @@ class Client:
 
     def _hold(self, terms: Terms) -> held.Held:
         """The branch at a registered database. The fake has its own."""
+        if self._one_phase and terms.state.one_phase:
+            return OnePhaseHeld(terms, self._table(terms.participant))
         return held.Held(terms, self._source(terms.participant), sources.connect)
+
+    def _table(self, name: str) -> CommitTable:
+        if name not in self._tables:
+            self._tables.setdefault(name, CommitTable(name, self._source(name), sources.connect, self._is_async))
+        return self._tables[name]
+
+    def _settle(self, txn: str, participants: Sequence[str]) -> Steps[Outcome]:
+        if found := one_phase_id(txn):
+            name, key = found
+            return self._table(name).settle(key, self._cluster, self._cluster.patience)
+        return self._cluster.abort(txn, participants, self._cluster.patience)
 
     def _source(self, participant: str) -> Any:
         if participant not in self._databases:
@@ -132,9 +161,33 @@ class Client:
 
     def _commit(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
+        if state.one_phase and state.one_phase.id:
+            # The block of a framework has committed already.
+            if state.one_phase.late_error:
+                raise state.one_phase.late_error
+            return
         if not (state.failure or state.running):
             yield from held.flush_all(state)
         state.seal()
+        if not (state.one_phase and (yield from self._commit_in_one_phase(transaction))):
+            yield from self._commit_in_cluster(transaction)
+
+    def _commit_in_one_phase(self, transaction: Branches) -> Steps[bool]:
+        """Returns false if the transaction needs the cluster."""
+        state = transaction._state
+        candidates = [one for one in state.databases.held.values() if isinstance(one, OnePhaseHeld)]
+        try:
+            yield from state.databases.reserve.give_back()
+            commit = yield from choose(transaction, candidates)
+        except BaseException:
+            state.phase = "aborted"
+            raise
+        if commit:
+            yield from commit.run()
+        return bool(commit)
+
+    def _commit_in_cluster(self, transaction: Branches) -> Steps[None]:
+        state = transaction._state
         try:
             yield from self._start_sagas(transaction)
             yield from self._send_signals(transaction)
@@ -167,17 +220,17 @@ class Client:
         for name, input in state.commit.starts:
             state.commit.may_be_bound = True
             try:
-                saga = yield from self._sagas.start(name, input, transaction.id)
+                saga = yield from self._sagas.start(name, input, transaction._id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the start of {name} had no answer") from error
-            state.commit.is_bound |= saga["transaction"] == transaction.id
+            state.commit.is_bound |= saga["transaction"] == transaction._id
 
     def _send_signals(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
         for signal in state.commit.signals:
             state.commit.may_be_bound = True
             try:
-                yield from self._sagas.signal(signal, transaction.id)
+                yield from self._sagas.signal(signal, transaction._id)
             except Unknown as error:
                 raise Unavailable(f"nothing is committed: the signal for {signal.saga} had no answer") from error
             state.commit.is_bound = True
@@ -186,6 +239,8 @@ class Client:
         """Lets the databases roll back what they have prepared. Without this they do it after 30 seconds."""
         state = transaction._state
         try:
+            if state.one_phase and state.one_phase.recover:
+                return (yield from self._end_one_phase(transaction, state.one_phase.recover(), error))
             yield from held.abandon_all(state)
             if state.phase in ("committing", "committed"):
                 yield from self._find_outcome(transaction, error)
@@ -199,6 +254,15 @@ class Client:
         finally:
             for fate in state.databases.fates:
                 fate.is_rolled_back |= state.phase != "committed"
+
+    def _end_one_phase(self, transaction: Branches, recovery: Steps[None], error: BaseException) -> Steps[None]:
+        """The readers keep their locks until the outcome is known."""
+        try:
+            yield from recovery
+        finally:
+            if transaction._state.phase == "committed" or not isinstance(error, Exception):
+                tell(error, transaction, "its commit was interrupted")
+            yield from held.abandon_all(transaction._state)
 
     def _find_outcome(self, transaction: Branches, error: BaseException) -> Steps[None]:
         """A cancellation or a signal has interrupted the commit."""
@@ -254,12 +318,12 @@ class Client:
         )
         named = sorted({*own, *transaction.prepared()})
         try:
-            return (yield from self._cluster.abort(transaction.id, named, patience, step, traceback))
+            return (yield from self._cluster.abort(transaction._id, named, patience, step, traceback))
         except Refused:
             if len(named) == len(own):
                 raise
         # One of the names that were given to `add` may be wrong.
-        return (yield from self._cluster.abort(transaction.id, own, patience, step, traceback))
+        return (yield from self._cluster.abort(transaction._id, own, patience, step, traceback))
 
 
 def raise_if_taken_for_dead(state: State, error: BaseException) -> None:

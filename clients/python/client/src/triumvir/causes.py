@@ -37,6 +37,11 @@ def mysql_number(error: BaseException) -> int | None:
     return number if isinstance(number, int) else None
 
 
+def code_of(error: BaseException) -> str | int | None:
+    """The innermost SQLSTATE, or number of MariaDB and MySQL."""
+    return next(filter(None, (mysql_number(one) or sqlstate(one) for one in reversed([*causes(error)]))), None)
+
+
 def has_code(error: BaseException | None, *codes: object) -> bool:
     """Whether an error, or one below it, has one of these SQLSTATEs or numbers of MariaDB and MySQL."""
     return any((mysql_number(cause) or sqlstate(cause)) in codes for cause in causes(error))

@@ -37,7 +37,7 @@ class Transaction(Branches):
     """One transaction over several databases, brokers and services."""
 
     def __init__(self, client: Triumvir, of: Branches) -> None:
-        super().__init__(of.id, of.first_attempt, of.parts, of.results, of._state)
+        super().__init__(of._id, of._first_attempt, of.parts, of.results, of._state)
         self._client = client
 
     @overload
@@ -203,9 +203,10 @@ class Triumvir(Client):
     def abort(self, txn: str, participants: Sequence[str] = ()) -> Outcome:
         """Aborts a transaction unless it is committed. Returns `aborted`, `committed` or `expired`.
 
-        The cluster forgets the outcome after an hour. Then the answer is `expired`.
+        The cluster forgets the outcome after an hour. Then the answer is `expired`. An id of the form `DATABASE/KEY`
+        is that of a one-phase commit, and is settled in that database.
         """
-        return run(self._cluster.abort(txn, participants, self._cluster.patience))
+        return run(self._settle(txn, participants))
 
     @contextmanager
     def _attempt(self, first_attempt: str | None) -> Iterator[Transaction]:

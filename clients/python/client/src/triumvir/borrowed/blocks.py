@@ -35,7 +35,7 @@ def branch_on(connection: Any, terms: Loan, kind: str, known: Known) -> Branch:
 def entered(terms: Loan, connection: AbstractContextManager[C], known: Known) -> Iterator[C]:
     with connection as opened:
         terms.opened(connection, opened)
-        branch = branch_on(opened, terms, run(terms.state.cluster.check(terms.participant)).kind, known)
+        branch = branch_on(opened, terms, run(terms.find_kind()), known)
         with branch.block():
             run(take_message(branch))
             branch.hand_over()
@@ -46,7 +46,7 @@ def entered(terms: Loan, connection: AbstractContextManager[C], known: Known) ->
 async def async_entered(terms: Loan, connection: AbstractAsyncContextManager[C], known: Known) -> AsyncIterator[C]:
     async with connection as opened:
         terms.opened(connection, opened)
-        branch = branch_on(opened, terms, (await run_async(terms.state.cluster.check(terms.participant))).kind, known)
+        branch = branch_on(opened, terms, await run_async(terms.find_kind()), known)
         async with branch.async_block():
             await run_async(take_message(branch))
             branch.hand_over()

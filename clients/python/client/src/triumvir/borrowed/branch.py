@@ -67,7 +67,8 @@ class Branch:
 
     def identify(self) -> Steps[None]:
         """Refuses a connection that leads to another database. The branch has begun, but has no work yet."""
-        yield from verify_in_branch(self, self.connection, self.ask)
+        if not self.terms.known_kind:
+            yield from verify_in_branch(self, self.connection, self.ask)
         if self.kind == "mariadb":
             self.number = yield from abandoned.admit(self.terms.participant, self.connection, self.ask)
 
@@ -149,17 +150,22 @@ class Branch:
         self.sql = (sql.postgres if self.kind == "postgres" else sql.mysql)(self.terms)
 
     def _end(self) -> Steps[None]:
+        if self.terms.is_one_phase:
+            return
         if not self.is_prepared:
             yield from self.end_work()
         self.terms.prepared()
 
-    def end_work(self) -> Steps[None]:
+    def check_work(self) -> Steps[None]:
         self.check()
         yield from self.flush()
         self.check()
         self.is_ending = True
         if self.snapshot:
             yield from self.snapshot.check()
+
+    def end_work(self) -> Steps[None]:
+        yield from self.check_work()
         self.terms.state.check_open()
         self.terms.preparing()
         yield from self.prepare()
@@ -257,6 +263,10 @@ class Loan(Terms):
     """Whether that block also ends the transaction."""
     is_adopted = False
     """Whether that block has begun earlier and may go on, so that only it may roll back."""
+    known_kind: str | None = None
+    """That of the database, if the branch begins without the cluster. Its identity is then checked later."""
+    is_one_phase = False
+    """Whether a one-phase commit ends the branch before the block ends."""
     branch: Branch | None = None
     refusal: BaseException | None = None
     """The error of a read-only server that has ended the block."""
@@ -264,6 +274,13 @@ class Loan(Terms):
     def check_place(self) -> None:
         self.transaction._check_new(self.participant)
         self.state.databases.borrowed.add(self.participant)
+
+    def find_kind(self) -> Steps[str]:
+        if self.known_kind:
+            return self.known_kind
+        database = yield from self.state.cluster.check(self.participant)
+        yield from self.state.check_clock()
+        return database.kind
 
     def opened(self, block: object, connection: object) -> None:
         self.is_closed_after |= connection is block or isinstance(block, closing)
@@ -290,7 +307,7 @@ class Loan(Terms):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._context.close()
-        is_whole = error is None and self.participant in self.transaction.parts
+        is_whole = error is None and (self.is_one_phase or self.participant in self.transaction.parts)
         self.fate.is_rolled_back |= not is_whole
         if error and not self.branch:
             # It comes from the attempt to get the connection.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from .. import background
 from ..errors import Conflict, Error, Refused, Unavailable, Unknown
-from ..ids import Clock, checked_id
+from ..ids import Clock, checked_id, new_id, now_millis
 from ..steps import Steps, Wait
 from ..values import document
 from .connections import Connections
@@ -73,6 +73,8 @@ class Cluster:
         self.has_pooler: dict[str, bool] = {}
         """By participant, whether this client reaches it through a pooler, once a connection has shown that."""
         self._clock: Clock | None = None
+        # This one stays after an error.
+        self._last_clock: Clock | None = None
         self._id, self._has_warned = "", False
         # The databases that were there at the last question, each with the time until which that answer is used.
         self._databases: dict[str, tuple[Database, float]] = {}
@@ -84,6 +86,15 @@ class Cluster:
             return txn
         answer = yield from self._begin([])
         return checked_id(answer["id"])
+
+    def guess(self) -> str:
+        """Draws an id without asking. Its time may be wrong."""
+        return new_id(self._last_clock.now() if self._last_clock else now_millis())
+
+    def clock(self) -> Steps[Clock]:
+        """Asks unless it has a recent reading."""
+        clock = self._clock
+        return clock if clock and clock.draw() else Clock((yield from self._begin([]))["id"])
 
     def identify(self) -> Steps[str]:
         """The id of the cluster. It is empty if the cluster has none yet, or if an earlier release does not tell."""
@@ -141,8 +152,8 @@ class Cluster:
         parts = ",".join(document(name, part) for name, part in work.parts.items())
         claim = f',"next":{work._state.commit.next_claim}' if work._state.commit.next_claim else ""
         step = f',"step":{report[:-1]}{claim}}}' if report else ""
-        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work.first_attempt)}{step}}}'
-        exchange = Exchange("commit", work.id, body, patience or self.patience, holds_locks=bool(work.prepared()))
+        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work._first_attempt)}{step}}}'
+        exchange = Exchange("commit", work._id, body, patience or self.patience, holds_locks=bool(work.prepared()))
         status, answer = yield from self.send(exchange)
         if answer.get("code") == AWAY:
             self._databases.clear()
@@ -159,7 +170,7 @@ class Cluster:
         work.results.update(answer["results"])
         work._state.commit.next = answer.get("next") if claim else None
         if answer["applying"]:
-            log.info("%s is committed, and soon visible at %s", work.id, ", ".join(answer["applying"]))
+            log.info("%s is committed, and soon visible at %s", work._id, ", ".join(answer["applying"]))
 
     def abort(
         self,
@@ -197,9 +208,9 @@ class Cluster:
     def _settle(self, work: Branches) -> Steps[Outcome]:
         """Finds out how a transaction ends whose commit request may still be on its way."""
         try:
-            return (yield from self.abort(work.id, work.prepared(), self.patience))
+            return (yield from self.abort(work._id, work.prepared(), self.patience))
         except Refused as error:
-            raise Unknown(str(error), id=work.id) from None
+            raise Unknown(str(error), id=work._id) from None
 
     def _begin(self, participants: Sequence[str]) -> Steps[dict[str, Any]]:
         body = json.dumps({"participants": list(participants)})
@@ -208,7 +219,8 @@ class Cluster:
             raise Unavailable(explain(answer), participants=list(participants))
         if status != 200:
             raise Refused(explain(answer), answer)
-        self._clock, self._id = Clock(checked_id(answer["id"])), answer.get("cluster") or self._id
+        self._clock = self._last_clock = Clock(checked_id(answer["id"]))
+        self._id = answer.get("cluster") or self._id
         return answer
 
     def send(self, exchange: Exchange) -> Steps[Reply]:

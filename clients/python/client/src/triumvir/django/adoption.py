@@ -64,6 +64,9 @@ def adopt(host: Any, aliases: list[str], entered: Callable[[Scope], AbstractCont
 
 
 class Adopted(Scope):
+    # To settle a commit, the package would have to close the host, whose block belongs to Django.
+    may_skip_cluster = False
+
     def __init__(self, transaction: Transaction, host: Any) -> None:
         super().__init__(transaction, None, False, False, None)
         self.life = ExitStack()

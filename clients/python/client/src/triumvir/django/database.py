@@ -5,9 +5,10 @@ from __future__ import annotations
 import functools
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
+from django.db import Error
 from django.db.transaction import TransactionManagementError
 
 from ..borrowed import blocks, mysql
@@ -80,12 +81,28 @@ def opened(connection: Any, atomic: Any, terms: Loan, refusal: str | None) -> It
             stack.enter_context(until_decision(connection, terms.state))
         changes = stack.enter_context(ExitStack())
         enter(stack, connection, atomic)
+        stack.callback(lambda: forgive_loss(changes, connection) if terms.is_one_phase else None)
         yield connection.connection
         if not is_nested:
             terms.transaction._state.after.hooks.insert(0, hooks.take(connection))
-        if getattr(connection, "mysql_is_mariadb", False) and not terms.is_in_test:
+        if getattr(connection, "mysql_is_mariadb", False) and not (terms.is_in_test or terms.is_one_phase):
             # A connection that is closed inside the block would look like a rollback.
             redirect(changes, connection, commit=lambda: end_session(connection), set_autocommit=lambda _: None)
+
+
+def forgive_loss(changes: ExitStack, connection: Any) -> None:
+    """After a one-phase commit, the end of Django's block must not hide the outcome if the connection is gone."""
+
+    def forgiving(method: Callable[..., object], *args: object) -> None:
+        try:
+            if connection.connection is not None:
+                method(*args)
+        except Error:
+            with suppress(Exception):
+                end_session(connection) if connection.vendor == "mysql" else connection.close()
+
+    methods = {name: present(connection, name) for name in ("commit", "rollback", "set_autocommit")}
+    redirect(changes, connection, **{name: functools.partial(forgiving, one) for name, one in methods.items()})
 
 
 def in_time(method: Callable[[], Any], connection: Any, terms: Loan) -> Any:

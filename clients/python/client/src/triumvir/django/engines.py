@@ -42,12 +42,14 @@ def enter(stack: ExitStack, connection: Any, atomic: Any) -> None:
 def end_session(connection: Any) -> None:
     """MariaDB lets others commit a branch only after its session has ended. Open cursors must not fail for that."""
     driver = connection.connection
-    connection.close()
-    if is_ours(connection):
-        connection._triumvir.ended.add(driver)
-    else:
-        # To close, a cursor of mysqlclient asks for further results.
-        override(ExitStack(), driver, next_result=lambda: -1)
+    try:
+        connection.close()
+    finally:
+        if is_ours(connection):
+            connection._triumvir.ended.add(driver)
+        else:
+            # To close, a cursor of mysqlclient asks for further results.
+            override(ExitStack(), driver, next_result=lambda: -1)
 
 
 def present(connection: Any, name: str) -> Any:

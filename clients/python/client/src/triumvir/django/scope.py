@@ -21,8 +21,9 @@ from ..sql.mistakes import CLOSED, FAILED
 from ..steps import Steps, Together, run
 from ..transactions.state import NESTED
 from ..transactions.terms import Lock
-from . import demoted, hooks
-from .autocommit import NOT_INDEPENDENT, check_not_independent
+from . import demoted, hooks, one_phase
+from .autocommit import NOT_INDEPENDENT, WRITE, check_not_independent
+from .commits import table_of
 from .database import NOT_COVERED, borrowing, opened
 from .engines import present, redirect, usual
 from .settings import participant
@@ -63,6 +64,8 @@ class Savepoint:
 
 
 class Scope:
+    may_skip_cluster = True
+
     def __init__(
         self, transaction: Transaction, isolation: str | None, durable: bool, from_testcase: bool, outer: Scope | None
     ) -> None:
@@ -72,6 +75,9 @@ class Scope:
         self.refusal: str | None = NOT_COVERED
         """Why a database must not be in a block of Django's own. In a TestCase, there may be no reason."""
         self._branches: list[tuple[Any, Branch]] = []
+        # Inside another transaction, the block ends before the choice of a one-phase commit could be made.
+        self.may_skip_cluster &= bool(transaction._state.one_phase) and NESTED not in transaction._state.running
+        self._candidates: dict[str, one_phase.Alias] = {}
         self._durable, self._from_testcase = durable, from_testcase
         self._stack = ExitStack()
         self._connections: list[Any] = []
@@ -113,7 +119,7 @@ class Scope:
                 if closed and not (self._is_told or self._asked):
                     raise NotPrepared(f"{closed[0]}: {CLOSED}")
                 if not self._asked:
-                    log.warning("%s is rolled back after an error at %s", self.transaction.id, broken[0])
+                    log.warning("%s is rolled back after an error at %s", self.transaction._id, broken[0])
                 raise RolledBack
             self._prepare(is_prompt)
 
@@ -123,6 +129,8 @@ class Scope:
         for connection, branch in self._branches:
             if has_failed(connection.connection):
                 branch.refuse(FAILED)
+        if self._candidates and one_phase.commit(self.transaction, [*self._candidates.values()]):
+            return
         # Inside another transaction, the rest of that may take long. So may the start of a saga, or a signal.
         is_prompt &= state.commit.may_be_prompt and NESTED not in state.running
         is_prompt &= not (state.commit.starts or state.commit.signals)
@@ -159,7 +167,11 @@ class Scope:
             if name in self.transaction._state.databases.borrowed:
                 with self.transaction._state.watch(f"the block at {name}"):
                     raise ValueError(f"{name}: {SECOND}")
+            table = table_of(self.transaction._client, name, connection.alias) if self.may_skip_cluster else None
+            with connection.wrap_database_errors:
+                table_name = run(table.set_up(self.transaction._state)) if table else None
             terms = Loan(self.transaction, name, self.isolation, savepoint=False, once=once, lock=locks)
+            terms.known_kind = table.kind if table else None
             opening = self._opened(connection, terms)
             # The functions for `on_commit` belong to a block that is open already, such as that of a TestCase.
             on_commit = functools.partial(self._on_commit, connection, not connection.in_atomic_block)
@@ -167,6 +179,8 @@ class Scope:
             self._stack.enter_context(self._wrapping(connection, self._execute))
             if terms.branch and not terms.is_in_test:
                 self._branches.append((connection, terms.branch))
+                if table:
+                    self._candidates[connection.alias] = one_phase.Alias(connection, terms.branch, table, table_name)
             self._stack.callback(self._end_spans)
             for point in self._savepoints.values():
                 point.others.append(savepoint_of(connection))
@@ -307,13 +321,16 @@ class Scope:
         check_not_independent(self.transaction._state, connection.alias, args[0])
         is_broken = connection.needs_rollback
         try:
-            return execute(*args)
+            result = execute(*args)
         except Exception as error:
             demoted.note(connection, error)
             self.transaction._state.retry.note_error(participant(connection.alias), error)
             if not is_broken:
                 self._failure = error
             raise
+        if (candidate := self._candidates.get(connection.alias)) and isinstance(args[0], str) and WRITE.match(args[0]):
+            candidate.terms.has_written = True
+        return result
 
     def _validate(self, connection: Any) -> None:
         if connection.needs_rollback:

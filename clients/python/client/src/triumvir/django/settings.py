@@ -11,6 +11,8 @@ from django.db import connections
 
 from ..client import Triumvir
 from ..ids import NAME
+from ..one_phase.table import CommitTable
+from .commits import table_of
 from .engines import test_blocks
 
 log = logging.getLogger("triumvir")
@@ -18,6 +20,10 @@ log = logging.getLogger("triumvir")
 
 class Client(Triumvir):
     _has_warned = False
+
+    def _table(self, name: str) -> CommitTable:
+        alias = next((alias for alias, one in participants().items() if one == name), name)
+        return table_of(self, name, alias) if alias in connections else super()._table(name)
 
     def _before_lone_start(self) -> None:
         opened = connections.all(initialized_only=True)

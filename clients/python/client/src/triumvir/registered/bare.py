@@ -57,6 +57,7 @@ class Bare(Driver):
 
 class Mysql(Bare):
     kind = "mariadb"
+    keeps_transaction = False
 
     def close(self) -> None:
         if not type(self.connection).__module__.startswith(MYSQL_DRIVERS):

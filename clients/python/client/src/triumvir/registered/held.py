@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from .block import Block
 
 POLL = 0.001
+PIPELINE = "the connection is in a pipeline, where the answer to a COMMIT would come too late"
 
 
 class Held:
@@ -95,9 +96,16 @@ class Held:
         finally:
             self.mutex.release()
 
+    def find_kind(self) -> Steps[str]:
+        return (yield from self.state.cluster.check(self.terms.participant)).kind
+
+    def verify(self) -> Steps[bool]:
+        """Refuses a connection to another database. Returns whether it has sent a query."""
+        return identity.verify(self.terms, self.driver_connection(), self.ask)
+
     def start(self) -> Steps[None]:
-        terms, cluster = self.terms, self.state.cluster
-        self.kind = (yield from cluster.check(terms.participant)).kind
+        terms = self.terms
+        self.kind = yield from self.find_kind()
         statements = (sql.postgres if self.kind == "postgres" else sql.mysql)(terms)
         self.driver = driver = yield from self.connect(self)
         if self.kind == "postgres":
@@ -110,7 +118,7 @@ class Held:
                     yield from self.send(first)
             self.watch.is_guarded = self.watch.has_snapshot = is_eager
         else:
-            if (yield from identity.verify(terms, driver.connection, self.ask)):
+            if (yield from self.verify()):
                 # The server's `completion_type` could make a plain ROLLBACK begin another transaction.
                 yield from self.ask("ROLLBACK AND NO CHAIN")
             self.number = yield from abandoned.admit(terms.participant, driver.connection, self.ask)
@@ -124,7 +132,7 @@ class Held:
         has_pooler, name = self.state.cluster.has_pooler, self.terms.participant
         if is_idle(driver.connection) is False:
             self.watch.refuse(ALREADY_OPEN)
-        has_asked = yield from identity.verify(self.terms, driver.connection, self.ask)
+        has_asked = yield from self.verify()
         if name not in has_pooler and (session := session_of(driver.connection)):
             # Behind a pooler, the driver knows another number.
             has_pooler[name], has_asked = (yield from self.ask("SELECT pg_backend_pid()")) != str(session[1]), True
@@ -206,9 +214,19 @@ class Held:
         assert self.driver
         if self.kind != "postgres":
             return sql.last_in_mariadb(self.sql) if self.must_close else self.sql.last
+        return [*self.closing(), self.sql.last[-1], *["BEGIN"] * (not self.driver.follows_server)]
+
+    def closing(self) -> list[str]:
+        """Ends the guard in PostgreSQL. After a stray ROLLBACK, that fails before anything could commit by itself."""
+        assert self.driver
         checks = [sql.CHECK_LOCKS] * (self.watch.has_late_lock or not self.driver.shows_statements)
-        close, prepare = self.sql.last
-        return [*self.watch.guard(), close, *checks, prepare, *["BEGIN"] * (not self.driver.follows_server)]
+        return [*self.watch.guard(), f"CLOSE {sql.guard_name(self.terms)}", *checks]
+
+    def postgres_commit(self) -> list[str]:
+        assert self.driver
+        if getattr(getattr(self.driver.connection, "pgconn", None), "pipeline_status", 0):
+            self.watch.refuse(PIPELINE)
+        return ["COMMIT", *["BEGIN"] * (not self.driver.follows_server)]
 
     def abandon(self) -> Steps[None]:
         """Rolls back. If a statement of a task that was left behind does not end, it closes the connection."""
@@ -234,6 +252,14 @@ class Held:
     def let_go(self) -> Steps[None]:
         try:
             yield from self.reset(is_prepared=False)
+        finally:
+            yield from self.give_back()
+
+    def let_go_committed(self) -> Steps[None]:
+        # The libraries for MariaDB and MySQL have no transaction of their own to end.
+        self.is_reset = not (getattr(self.driver, "keeps_transaction", True) or self.watch.has_changed_session)
+        try:
+            yield from self.reset(is_prepared=True)
         finally:
             yield from self.give_back()
 

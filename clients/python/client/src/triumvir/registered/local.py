@@ -13,10 +13,8 @@ from ..sql.drivers import is_idle
 from ..sql.mistakes import ALREADY_OPEN
 from ..sql.standby import Standby
 from ..steps import Steps, result_of
-from .bare import Mysql
 from .held import Held
 
-PIPELINE = "the connection is in a pipeline, where the answer to a COMMIT would come too late"
 NOT_SUPPORTED, NO_SAVEPOINT = 1235, 1305
 # The server may roll back by itself after these: a changed row, a lock timeout, too many locks, a deadlock.
 ROLLING_BACK = (1020, 1205, 1206, 1213)
@@ -47,7 +45,7 @@ class LocalHeld(Held):
             yield from result_of(driver.rollback())
             self.kind = "postgres" if "PostgreSQL" in str(version) else "mariadb"
         if self.kind not in ("postgres", "mariadb"):
-            raise TypeError(f"{self.terms.participant}: a local step needs PostgreSQL, MariaDB or MySQL: {self.kind}")
+            raise TypeError(f"{self.terms.participant}: this needs PostgreSQL, MariaDB or MySQL, not {self.kind}")
         if self.kind == "postgres":
             yield from result_of(driver.begin())
         self.number = yield from abandoned.admit(self.terms.participant, driver.connection, self.ask)
@@ -116,12 +114,7 @@ class LocalHeld(Held):
                 if not is_clean:
                     yield from confirm()
             self.state.phase = "committed"
-            # This library has no transaction of its own to end.
-            self.is_reset = isinstance(self.driver, Mysql) and not self.watch.has_changed_session
-            try:
-                yield from self.reset(is_prepared=True)
-            finally:
-                yield from self.give_back()
+            yield from self.let_go_committed()
         finally:
             self.mutex.release()
 
@@ -133,15 +126,6 @@ class LocalHeld(Held):
         self.watch.has_changed_session = before
 
     def ending(self, marker: str) -> list[str]:
-        assert self.driver
         if self.kind == "mariadb":
             return [marker, *self.sql.last]
-        checks = [sql.CHECK_LOCKS] * (self.watch.has_late_lock or not self.driver.shows_statements)
-        # After a stray ROLLBACK, CLOSE fails before the marker could commit by itself.
-        return [*self.watch.guard(), f"CLOSE {sql.guard_name(self.terms)}", *checks, marker, *self.postgres_commit()]
-
-    def postgres_commit(self) -> list[str]:
-        assert self.driver
-        if getattr(getattr(self.driver.connection, "pgconn", None), "pipeline_status", 0):
-            self.watch.refuse(PIPELINE)
-        return ["COMMIT", *["BEGIN"] * (not self.driver.follows_server)]
+        return [*self.closing(), marker, *self.postgres_commit()]

@@ -183,6 +183,7 @@ class Watch:
         held, self.is_unused = self.held, False
         self.savepoints.note_statement()
         self.has_changed_session |= statement.changes_session
+        held.terms.has_written |= statement.changes_rows
         if held.kind != "postgres":
             return
         self.check_in_transaction()
@@ -232,6 +233,7 @@ class Watch:
     def failed(self, error: BaseException) -> None:
         """A statement has failed. If that is a rollback to a savepoint, the error before it stays."""
         self.failure = self.failure or self._undone or error
+        self.held.terms.has_written = False
         self.state.retry.database_errors.append(error)
         self.state.retry.note_error(self.held.terms.participant, error)
         codes = [code for cause in causes(error) for code in (sqlstate(cause), mysql_number(cause))]

@@ -144,9 +144,19 @@ def mysql(terms: Terms) -> Sql:
 
 
 def last_in_mariadb(statements: Sql) -> list[str]:
-    """One round trip, which stops at the first error. The session ends afterwards, so it needs no restoring."""
+    """The session ends afterwards, so it needs no restoring."""
     marker, _, end, prepare = statements.last
-    return [f"BEGIN NOT ATOMIC {marker}; {end}; {prepare}; END"]
+    return [compound([marker, end, prepare])]
+
+
+def one_phase_in_mysql(terms: Terms, marker: str) -> list[str]:
+    xid = xid_of(terms)
+    return [marker, MYSQL_RESTORE, f"XA END {xid}", f"XA COMMIT {xid} ONE PHASE"]
+
+
+def compound(statements: list[str]) -> str:
+    """One round trip in MariaDB, which stops at the first error."""
+    return f"BEGIN NOT ATOMIC {'; '.join(statements)}; END"
 
 
 def isolation(terms: Terms) -> list[str]:

@@ -10,6 +10,11 @@ from typing import Any
 WARNING = "01"
 
 
+def are_shown(connection: Any) -> bool:
+    with collected(connection) as warnings:
+        return warnings is not None
+
+
 @contextmanager
 def collected(connection: Any) -> Iterator[list[object] | None]:
     """Yields the list that gets the warnings of this block, or `None` if the driver does not show them."""

@@ -44,6 +44,7 @@ WRITE = re.compile(
     r"|copy\s+[^(\s].*\bfrom\b",
     re.S,
 )
+CHANGING = re.compile(r"(?:insert|update|delete|merge)\s")
 CACHED_LENGTH_MAX = 2000
 
 
@@ -60,6 +61,8 @@ class Statement(NamedTuple):
     """Whether a LOCK comes before any query."""
     isolates: bool = False
     """Whether it sets the isolation level, and has no query."""
+    changes_rows: bool = False
+    """Whether it plainly is an INSERT, UPDATE, DELETE or MERGE."""
 
 
 def text_of(statement: Any, cursor: object) -> str:
@@ -96,7 +99,10 @@ def read(text: str, is_mysql: bool) -> Statement:
     has_nowait, may_set_locally = bool(re.search(r"\bnowait\b", plain)), "set local" in kinds or "set_config" in plain
     locks_first = kind != "forbidden" and next((one for one in kinds if one in ("lock", "work")), None) == "lock"
     isolates = kind in ("set", "set local", "lock") and any(map(ISOLATING.match, parts))
-    return Statement(kind, name, "lock" in kinds, has_nowait, changes_session, may_set_locally, locks_first, isolates)
+    has_lock, changes_rows = "lock" in kinds, any(map(CHANGING.match, parts))
+    return Statement(
+        kind, name, has_lock, has_nowait, changes_session, may_set_locally, locks_first, isolates, changes_rows
+    )
 
 
 cached = functools.lru_cache(maxsize=1024)(read)

@@ -90,12 +90,12 @@ class KeptWork:
             self._holders[key] = terms
 
     def _commit_kept(self, transaction: Branches) -> Steps[None]:
-        held = self._held.get(transaction.id, [])
+        held = self._held.get(transaction._id, [])
         while held:
             yield from held.pop(0).end(None)
         with self._lock:
             for key, holder in list(self._holders.items()):
-                if holder.txn == transaction.id and not holder.fate.is_rolled_back:
+                if holder.txn == transaction._id and not holder.fate.is_rolled_back:
                     self.received[key] = self._holders.pop(key).txn
 
     def _roll_back_kept(self, txn: str) -> Steps[None]:

@@ -63,6 +63,7 @@ class Outer(KeptWork):
             patches.enter_context(mock.patch.object(owner, name, lambda *given: method(usual, *given)))
 
         self._changes = patches.enter_context(ExitStack())
+        replace(Client, "_may_skip_cluster", self._may_skip_cluster)
         replace(Client, "_hold", self._hold)
         replace(local, "perform", self._perform_locally)
         replace(blocks, "block", self._block)
@@ -103,6 +104,9 @@ class Outer(KeptWork):
                     return leave(sessions.readers() if sessions else [])
             yield Pause(POLL)
         raise Conflict(f"{name}: another transaction still uses the connections of the test")
+
+    def _may_skip_cluster(self, usual: Callable[..., bool], client: Client) -> bool:
+        return usual(client) and not (self.connections or in_test_case())
 
     def _hold(self, usual: Callable[..., Held], client: Client, terms: Terms) -> Held:
         name = terms.participant
@@ -182,9 +186,9 @@ class Outer(KeptWork):
     def _commit(self, usual: Callable[..., Steps[None]], cluster: Cluster, work: Branches, *more: Any) -> Steps[None]:
         parts = {name: part for name, part in work.parts.items() if "prepared" not in part or not self._covers(name)}
         try:
-            yield from usual(cluster, Branches(work.id, work.first_attempt, parts, work.results, work._state), *more)
+            yield from usual(cluster, Branches(work._id, work._first_attempt, parts, work.results, work._state), *more)
         except Exception:
-            yield from self._roll_back_kept(work.id)
+            yield from self._roll_back_kept(work._id)
             raise
         yield from self._commit_kept(work)
 

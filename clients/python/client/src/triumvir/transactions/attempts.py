@@ -44,8 +44,10 @@ class Attempts:
 
     @property
     def first(self) -> str | None:
-        """The id of the first one."""
-        return self.last.first_attempt if self.last else None
+        """The id of the first one, unless its time was wrong."""
+        if not self.last or (self.last._state.one_phase and self.last._state.one_phase.has_wrong_clock):
+            return None
+        return self.last._first_attempt
 
     def begin(self, transaction: Branches) -> None:
         if self.last:
@@ -53,6 +55,8 @@ class Attempts:
             transaction._state.retry.owed = before.retry.owed | before.retry.brought
             transaction._state.commit.may_be_prompt = before.commit.may_be_prompt and not before.commit.is_late
             transaction._state.databases.reserve.follow(before.databases.reserve)
+            if before.one_phase and transaction._state.one_phase:
+                transaction._state.one_phase.is_id_read = before.one_phase.is_id_read
         transaction._state.retry.is_possible = time.monotonic() < self._until
         transaction._state.retry.until = self._until
         if self._turns.id:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from ..ids import checked_id, checked_name
@@ -17,18 +17,33 @@ log = logging.getLogger("triumvir")
 LISTS = ("publish", "sql", "operations")
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Branches:
     """What a transaction does at its participants. Each part is a document, as in docs/use/http.md."""
 
-    id: str
-    """The id of the transaction."""
-    first_attempt: str
-    """The id of the first transaction that tried the same work."""
+    # The package reads these two. A program that reads them makes the transaction go through the cluster.
+    _id: str
+    _first_attempt: str
     parts: dict[str, dict[str, Any]]
     results: dict[str, Any]
     """After the commit: what the participants have returned, such as the rows of a query."""
-    _state: State = field(repr=False)
+    _state: State
+
+    @property
+    def id(self) -> str:
+        """The id of the transaction. After a one-phase commit, it has the form `DATABASE/KEY`."""
+        return (self._state.one_phase and self._state.one_phase.read_id()) or self._id
+
+    @property
+    def first_attempt(self) -> str:
+        """The id of the first transaction that tried the same work."""
+        own = self.id
+        return own if self._first_attempt == self._id and self._state.phase != "aborted" else self._first_attempt
+
+    def __repr__(self) -> str:
+        # A debugger or a logger must not change how the transaction commits.
+        ids = "" if self._state.one_phase else f"id={self._id!r}, first_attempt={self._first_attempt!r}, "
+        return f"{type(self).__qualname__}({ids}parts={self.parts!r}, results={self.results!r})"
 
     def gid(self, participant: str) -> str:
         """The name under which the application prepares its work in PostgreSQL."""

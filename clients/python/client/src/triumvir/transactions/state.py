@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
+import threading
 import time
-from collections.abc import Callable, Iterator, Sized
+from collections.abc import Callable, Collection, Iterator, Sized
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from weakref import WeakValueDictionary
 
 from ..causes import is_blocked
-from ..errors import AlreadyDone, NotPrepared
+from ..errors import AlreadyDone, Conflict, NotPrepared
+from ..ids import Clock
 from ..receiving import Key
 from .context import Runner, runner
 from .reserve import Reserve
@@ -25,6 +27,10 @@ if TYPE_CHECKING:
 
 Phase = Literal["open", "committing", "committed", "aborted", "unknown"]
 Isolation = Literal["read committed", "repeatable read", "serializable"]
+# By the answer to an abort.
+PHASES: dict[str, Phase] = {"aborted": "aborted", "committed": "committed", "expired": "unknown"}
+# By so many milliseconds, the clock of an id may differ from that of the cluster.
+SKEW_MAX = 10_000
 
 
 @dataclass(eq=False)
@@ -133,6 +139,35 @@ class Commit:
 
 
 @dataclass
+class OnePhase:
+    """What a transaction needs that has begun without the cluster, and may commit without it."""
+
+    clock: Clock
+    """The one from which its id was drawn."""
+    is_id_read: bool
+    """Whether the program knows an id of this work, about which it could ask the cluster."""
+    has_wrong_clock: bool = False
+    id: str | None = None
+    """The id that it has once it commits in one phase."""
+    recover: Callable[[], Steps[None]] | None = None
+    """Ends such a commit after an interruption."""
+    late_error: BaseException | None = None
+    """The error of such a commit at the end of Django's block, which is raised at the end of the transaction."""
+    _mutex: threading.Lock = field(default_factory=threading.Lock)
+
+    def read_id(self) -> str | None:
+        with self._mutex:
+            self.is_id_read |= not self.id
+            return self.id
+
+    def replace_id(self, id: str) -> bool:
+        """Fails if the program has read the old one. Another thread may do that at any time."""
+        with self._mutex:
+            self.id = None if self.is_id_read else id
+            return bool(self.id)
+
+
+@dataclass
 class SagaStep:
     """What the worker knows about a transaction that is an attempt at a step of a saga."""
 
@@ -199,6 +234,7 @@ class State:
     commit: Commit = field(default_factory=Commit)
     step: SagaStep = field(default_factory=SagaStep)
     after: Callbacks = field(default_factory=Callbacks)
+    one_phase: OnePhase | None = None
 
     def __post_init__(self) -> None:
         self.retry.until = time.monotonic() + self.cluster.patience
@@ -235,12 +271,18 @@ class State:
                 "inside the transaction. For work that is separate, use `independent()`"
             )
 
-    def seal(self) -> None:
-        """Ends the work. Raises `NotPrepared` unless all of it has succeeded."""
+    def check_clock(self) -> Steps[None]:
+        """Comes before the cluster hears an id that was drawn without it."""
+        if self.one_phase and abs((yield from self.cluster.clock()).now() - self.one_phase.clock.now()) > SKEW_MAX:
+            self.one_phase.has_wrong_clock = True
+            raise Conflict("the transaction's id was drawn from a clock that differs from that of the cluster")
+
+    def seal(self, besides: Collection[str] = ()) -> None:
+        """Ends the work. Raises `NotPrepared` unless all of it has succeeded, apart from the blocks at `besides`."""
         self.check_open()
         # In this order: another thread first says that it runs, and then looks at the phase.
         self.phase = "aborted"
-        if running := ", ".join(one.what for one in [*self.running]):
+        if running := ", ".join(one.what for one in [*self.running] if one.block_at not in besides):
             raise NotPrepared(f"the transaction ends before {running}: use `with` or `await`, and wait for all tasks")
         if self.failure:
             what, error = self.failure

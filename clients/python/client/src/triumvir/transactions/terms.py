@@ -39,7 +39,7 @@ class Terms:
         self.state, self.what = transaction._state, f"the block at {participant}"
         self._running = Running(self.what, participant)
         with self.state.watch(self._running):
-            self.participant, self.txn = checked_name(participant), checked_id(transaction.id)
+            self.participant, self.txn = checked_name(participant), checked_id(transaction._id)
             self.isolation = isolation and isolation.upper().replace("_", " ")
             if self.isolation not in (None, *ISOLATIONS):
                 raise ValueError(f"isolation must be one of {', '.join(ISOLATIONS).lower()}: {isolation!r}")
@@ -60,6 +60,8 @@ class Terms:
         """Whether the work is committed directly, and not prepared."""
         self.is_prompt = False
         """Whether the commit request follows the PREPARE at once."""
+        self.has_written = False
+        """Whether the branch is known to have written. That saves a one-phase commit a query."""
         self._added = savepoint and self._additions()
 
     def check_place(self) -> None:

@@ -155,6 +155,7 @@ class Fake(KeptWork):
             }
             patches.enter_context(mock.patch.multiple(Cluster, **calls))
             patches.enter_context(mock.patch.object(Cluster, "identify", identify))
+            patches.enter_context(mock.patch.object(Client, "_may_skip_cluster", lambda _: False))
             patches.enter_context(mock.patch.object(Client, "_hold", lambda client, terms: self._hold(client, terms)))
             calls = {
                 name: getattr(self._sagas, name) for name in vars(Requests) if name[0] != "_" and name in vars(Sagas)
