@@ -3,9 +3,10 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use crate::branch::Checked;
+use crate::branch::{Checked, LocalPool};
 use crate::driver::Driver;
 use crate::markers::Markers;
+use crate::one_phase::Commits;
 
 /// A pool of connections, and the name under which the cluster knows its database. Make it once: clones are cheap, and
 /// share what is known about the server.
@@ -15,6 +16,7 @@ pub struct Database<D> {
     pub(crate) isolation: Option<Isolation>,
     pub(crate) checked: Arc<Mutex<Option<Arc<Checked>>>>,
     pub(crate) markers: Arc<Markers>,
+    pub(crate) commits: Arc<Commits>,
 }
 
 /// The isolation level of the work in one database.
@@ -30,13 +32,15 @@ pub enum Isolation {
 }
 
 impl<D: Driver> Database<D> {
-    /// Registers `pool` for the participant `name`. The first transaction checks that both mean the same database.
-    /// A database that has only local steps needs no participant.
+    /// Registers `pool` for the participant `name`. The first transaction through the cluster checks that both mean the
+    /// same database. A database that has only local steps needs no participant.
     pub fn new(name: &str, pool: D) -> Self {
         let pool = Arc::new(pool);
+        let local = Arc::new(LocalPool::new(pool.clone()));
         Self {
             name: name.into(),
-            markers: Markers::new(name, pool.clone()).into(),
+            markers: Markers::new(name, "local steps", local.clone()).into(),
+            commits: Commits::new(name, local).into(),
             pool,
             isolation: None,
             checked: Arc::default(),
@@ -61,6 +65,7 @@ impl<D> Clone for Database<D> {
             isolation: self.isolation,
             checked: self.checked.clone(),
             markers: self.markers.clone(),
+            commits: self.commits.clone(),
         }
     }
 }

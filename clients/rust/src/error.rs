@@ -2,7 +2,9 @@
 
 use std::fmt::{Debug, Display};
 
-use triumvir_client::{ApiError, Applied, Code, CommitError, Reason, TxnId};
+use triumvir_client::{ApiError, Applied, Code, CommitError, Failure, Reason, TxnId};
+
+use crate::one_phase::is_key;
 
 /// The error of a transaction. Only after [`Unknown`](Self::Unknown) and [`Leaked`](Self::Leaked) may any of its work be
 /// committed.
@@ -27,11 +29,11 @@ pub enum Error {
     /// No replica answers, or a participant is down.
     #[error(transparent)]
     Unavailable(ApiError),
-    /// The work may be committed. Do not repeat it before `triumvir.client().decide(txn)` has told you.
-    #[error("{cause}")]
+    /// The work may be committed. Do not repeat it before [`Triumvir::settle`](crate::Triumvir::settle) has told you.
+    #[error("{}", unknown_text(.cause))]
     #[non_exhaustive]
     Unknown {
-        /// The transaction.
+        /// The transaction. After a one-phase commit, it is a key that only the database in the error's text knows.
         txn: TxnId,
         /// Why its outcome is not known.
         cause: Box<CommitError>,
@@ -129,5 +131,32 @@ impl Error {
 
     pub(crate) fn mistake(participant: &str, what: impl Display) -> Self {
         Self::NotPrepared(format!("{participant}: {what}"))
+    }
+
+    pub(crate) fn unknown(txn: TxnId, why: impl Into<String>) -> Self {
+        let last = Failure::new(Code::OutcomeUnknown, why);
+        Self::of_commit(CommitError::Unknown { txn, last })
+    }
+
+    /// For a branch whose first statements have failed their assertion.
+    pub(crate) fn wrong_start(database: &str) -> Self {
+        Self::Conflict(format!(
+            "{database}: the server has changed, or the connection had an open transaction"
+        ))
+    }
+
+    /// For a question before the commit that has got no answer.
+    pub(crate) fn silent(database: &str) -> Self {
+        Self::Conflict(format!("{database} has not answered before the commit"))
+    }
+}
+
+/// The plain client's text says to ask the cluster, which cannot know a one-phase commit.
+fn unknown_text(cause: &CommitError) -> String {
+    match cause {
+        CommitError::Unknown { txn, last } if is_key(*txn) => {
+            format!("transaction {txn}: {}", last.detail)
+        }
+        _ => cause.to_string(),
     }
 }

@@ -13,8 +13,10 @@ mod database;
 pub mod driver;
 mod error;
 mod markers;
+mod one_phase;
 #[cfg(any(feature = "sqlx-postgres", feature = "sqlx-mysql"))]
 pub mod outbox;
+mod pauses;
 mod saga;
 mod settings;
 #[cfg(feature = "testing")]

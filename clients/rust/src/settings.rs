@@ -22,6 +22,7 @@ pub struct Builder {
     credentials: Option<Credentials>,
     patience: Option<Duration>,
     retry_on: Option<RetryOn>,
+    one_phase: bool,
     pub(crate) step_hooks: StepHooks,
 }
 
@@ -54,6 +55,14 @@ impl Builder {
         self
     }
 
+    /// Lets a transaction that writes to only one database commit there in one phase, without the cluster. The default is
+    /// `false`, because the cluster neither sees nor limits such a commit. [`Tx::id`](crate::Tx::id) sends a transaction
+    /// through the cluster all the same.
+    pub fn one_phase(mut self, is_on: bool) -> Self {
+        self.one_phase = is_on;
+        self
+    }
+
     /// Checks the settings. The client connects when it is used.
     ///
     /// # Errors
@@ -77,6 +86,7 @@ impl Builder {
         Ok(Triumvir::new(
             Cluster::new(client, patience, self.step_hooks),
             self.retry_on,
+            self.one_phase,
         ))
     }
 }

@@ -12,8 +12,17 @@ pub(super) trait Dialect: Send + Sync {
     /// The statements, and the part for the commit request.
     fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part);
 
-    /// Sends the `last` statements of a local step, and commits without the cluster. Nothing can come in between.
+    fn can_prepare(&self) -> bool {
+        true
+    }
+
+    /// Sends the `last` statements, and commits without the cluster. Nothing can come in between.
     fn commit(&self, terms: &Terms, last: &str) -> String;
+
+    /// Ends a branch that has written nothing, after the rest of its transaction has committed.
+    fn commit_reader(&self, terms: &Terms) -> String {
+        self.rollback(terms)
+    }
 
     fn rollback(&self, terms: &Terms) -> String;
 

@@ -33,6 +33,10 @@ impl Dialect for Galera {
         unreachable!("a local step prepares nothing")
     }
 
+    fn can_prepare(&self) -> bool {
+        false
+    }
+
     fn commit(&self, _: &Terms, last: &str) -> String {
         format!("RELEASE {GUARD}; {last}; COMMIT AND NO CHAIN; {RESTORE}, {AUTOCOMMIT}")
     }

@@ -11,7 +11,7 @@ use super::mysql::MySql;
 use super::nested::Outer;
 use super::postgres::Postgres;
 use super::semi_sync::{SemiSync, Status};
-use super::{Branch, LINGER, Terms};
+use super::{Branch, Checked, LINGER, Terms};
 use crate::driver::{Cause, Classify, Driver, Server, Session, async_trait};
 use crate::{Error, lock};
 
@@ -28,12 +28,42 @@ impl<D: Driver> AnyDriver for D {
     }
 }
 
-/// A pool for local steps. The cluster need not know its database.
+/// A commit that is not clean.
+pub(crate) struct Failed {
+    pub(crate) stage: Stage,
+    pub(crate) error: Error,
+}
+
+/// How far such a commit has come.
+#[derive(Clone, Copy)]
+pub(crate) enum Stage {
+    Unsent,
+    /// The error is that of the message with the COMMIT.
+    Sent,
+    /// The error says nothing about the commit.
+    Unconfirmed,
+}
+
+impl Stage {
+    pub(crate) fn failed(self, error: Error) -> Failed {
+        Failed { stage: self, error }
+    }
+}
+
+impl From<Failed> for Error {
+    fn from(failed: Failed) -> Self {
+        failed.error
+    }
+}
+
+/// A pool for local steps and one-phase commits. The cluster need not know its database.
 pub(crate) struct LocalPool {
     pub(crate) server: Server,
     pool: Arc<dyn AnyDriver>,
     classify: Classify,
     dialect: Mutex<Option<Arc<dyn Dialect>>>,
+    /// What [`Self::identify`] has last found.
+    pub(super) checked: Mutex<Option<Arc<Checked>>>,
     semi_sync: SemiSync,
     /// If this is set, all branches run inside it.
     outer: OnceLock<Outer>,
@@ -46,6 +76,7 @@ impl LocalPool {
             pool,
             classify: D::cause,
             dialect: Mutex::default(),
+            checked: Mutex::default(),
             semi_sync: SemiSync::default(),
             outer: OnceLock::new(),
         }
@@ -117,6 +148,22 @@ impl LocalPool {
         })
     }
 
+    /// Begins a branch that may still have to be prepared.
+    pub(crate) async fn begin_unchecked(&self, terms: Terms) -> Result<Branch, Error> {
+        let name = terms.name.clone();
+        let begun = self.begin(terms).await;
+        let branch = begun.map_err(|error| match Cause::of(&error, self.classify) {
+            Some(cause) if cause.is_wrong_start() => Error::wrong_start(&name),
+            _ => Error::Work(error),
+        })?;
+        if !branch.dialect.can_prepare() {
+            branch.roll_back().await;
+            let text = "this server has no XA transactions, so only local steps work there";
+            return Err(Error::mistake(&name, text));
+        }
+        Ok(branch)
+    }
+
     async fn ask_dialect(&self) -> anyhow::Result<Arc<dyn Dialect>> {
         let dialect: Arc<dyn Dialect> = match self.server {
             Server::MySql => Arc::new(MySql::default()),
@@ -136,36 +183,40 @@ impl LocalPool {
         self: &Arc<Self>,
         branch: Branch,
         last: String,
-    ) -> Result<(), Error> {
+    ) -> Result<(), Failed> {
         let (pool, name) = (self.clone(), branch.terms.name.clone());
         let commit = async move { pool.finish(branch, &last).await };
         match tokio::spawn(timeout(LINGER, commit)).await {
             Ok(Ok(ended)) => ended,
-            _ => Err(Error::Work(anyhow::anyhow!(
+            _ => Err(Stage::Unconfirmed.failed(Error::Work(anyhow::anyhow!(
                 "{name} has not answered COMMIT"
-            ))),
+            )))),
         }
     }
 
-    async fn finish(&self, mut branch: Branch, last: &str) -> Result<(), Error> {
+    async fn finish(&self, mut branch: Branch, last: &str) -> Result<(), Failed> {
+        let mut stage = Stage::Unsent;
         let committed = async {
             branch.check_work().await?;
             let before = self.status(&mut branch).await?;
+            stage = Stage::Sent;
             branch
                 .execute(&branch.dialect.commit(&branch.terms, last))
                 .await?;
+            stage = Stage::Unconfirmed;
             Ok(self.status(&mut branch).await?.follows(&before))
         };
-        let is_clean = match committed.await {
+        let committed: Result<_, Error> = committed.await;
+        let is_clean = match committed {
             Ok(is_clean) => is_clean,
             // A failed statement may hide that the work has ended its transaction before.
             Err(error @ Error::NotPrepared(_)) => {
-                return Err(branch.fail(None).await.unwrap_or(error));
+                return Err(stage.failed(branch.fail(None).await.unwrap_or(error)));
             }
             Err(error) => {
                 // This closes the connection, which may lead to a former primary.
                 branch.session = None;
-                return Err(error);
+                return Err(stage.failed(error));
             }
         };
         let nothing = match self.server {
@@ -179,9 +230,9 @@ impl LocalPool {
         }
         let name = &branch.terms.name;
         is_clean.then_some(()).ok_or_else(|| {
-            Error::Work(anyhow::anyhow!(
+            stage.failed(Error::Work(anyhow::anyhow!(
                 "{name}: the standby server may lack a commit"
-            ))
+            )))
         })
     }
 

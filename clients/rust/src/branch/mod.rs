@@ -18,9 +18,10 @@ use triumvir_client::{Part, TxnId};
 
 use self::dialect::Dialect;
 pub(crate) use self::dialect::hex;
-pub(crate) use self::local::LocalPool;
+pub(crate) use self::local::{Failed, LocalPool, Stage};
 pub(crate) use self::once::Message;
 pub(crate) use self::open::Checked;
+pub(crate) use self::postgres::has_met_standby;
 use crate::driver::{Cause, Classify, Session};
 use crate::{Error, Isolation};
 
@@ -87,7 +88,7 @@ impl Branch {
         self.execute(&statements).await
     }
 
-    async fn execute(&mut self, statements: &str) -> Result<(), Error> {
+    pub(crate) async fn execute(&mut self, statements: &str) -> Result<(), Error> {
         self.check_failure()?;
         let done = self.session().execute(statements).await;
         // This can be the unread error of an earlier statement, which a later savepoint must not take for its own.
@@ -115,7 +116,7 @@ impl Branch {
     }
 
     /// Fails if the work has made a mistake that the server would commit.
-    async fn check_work(&mut self) -> Result<(), Error> {
+    pub(crate) async fn check_work(&mut self) -> Result<(), Error> {
         self.check_failure()?;
         if let Some(query) = self.dialect.mistake_query(&self.terms)
             && let Some(mistake) = self.query(query).await?
@@ -139,6 +140,7 @@ impl Branch {
 
     /// Ends the branch of work that has failed. Returns a truer error if that work has ended the transaction itself.
     pub(crate) async fn fail(mut self, cause: Option<&Cause>) -> Option<Error> {
+        self.session.as_ref()?;
         let has_leaked = tokio::time::timeout(CHECK_MAX, self.has_leaked(cause)).await;
         let truer = (has_leaked == Ok(true)).then(|| Error::Leaked(self.terms.name.to_string()));
         match has_leaked.is_err() || cause.is_some_and(Cause::is_read_only) {
@@ -178,8 +180,17 @@ impl Branch {
         self.rollback().await;
     }
 
+    /// The outcome does not depend on it, so it has no error.
+    pub(crate) async fn commit_reader(mut self) {
+        self.end(self.dialect.commit_reader(&self.terms)).await;
+    }
+
     fn rollback(&mut self) -> impl Future<Output = ()> + use<> {
-        let (session, statements) = (self.session.take(), self.dialect.rollback(&self.terms));
+        self.end(self.dialect.rollback(&self.terms))
+    }
+
+    fn end(&mut self, statements: String) -> impl Future<Output = ()> + use<> {
+        let session = self.session.take();
         async move {
             if let Some(session) = session {
                 // After a failure the connection is closed, which rolls back, too.

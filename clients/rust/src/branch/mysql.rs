@@ -14,7 +14,7 @@ pub(super) const LOCK_TIMEOUT: &str = "SET @triumvir_timeout = @@innodb_lock_wai
 pub(super) const RESTORE: &str =
     "SET innodb_lock_wait_timeout = CAST(@triumvir_timeout AS UNSIGNED)";
 
-/// The default is for local steps, which neither prepare nor know an identity.
+/// The default is for branches that know no identity, and cannot be prepared with it.
 #[derive(Default)]
 pub(super) struct MySql {
     is_mariadb: bool,

@@ -1,15 +1,16 @@
-//! Begins a branch, but only in the participant's database. Work in any other would stay prepared for ever.
+//! Begins a branch, and checks that it is in the participant's database. Work in any other would stay prepared for ever.
 
 use std::sync::Arc;
 
+use tokio::time::timeout;
 use triumvir_client::TxnId;
 
 use super::dialect::Dialect;
 use super::mysql::MySql;
 use super::postgres::Postgres;
-use super::{Branch, Terms};
+use super::{Branch, LocalPool, Terms};
 use crate::cluster::{Cluster, Identity};
-use crate::driver::{Cause, Driver, Server, Session as _};
+use crate::driver::{Cause, Driver, Server, Session};
 use crate::{Database, Error, lock};
 
 /// A pool leads to the database with this identity.
@@ -35,6 +36,7 @@ impl Branch {
         cluster: &Cluster,
         database: &Database<D>,
         txn: TxnId,
+        checks_later: bool,
     ) -> Result<Self, Error> {
         let name = &database.name;
         let terms = Terms {
@@ -47,6 +49,9 @@ impl Branch {
         if local.has_outer() {
             return local.begin(terms).await.map_err(Error::Work);
         }
+        if checks_later {
+            return database.commits.open(terms).await;
+        }
         let identity = cluster.identity(name).await?;
         let known = lock(&database.checked).clone();
         let checked = match known.filter(|known| known.identity == identity) {
@@ -55,11 +60,9 @@ impl Branch {
         };
         let session = database.pool.begin(&checked.dialect.begin(&terms)).await;
         let session = session.map_err(|error| match Cause::of(&error, D::cause) {
-            Some(cause) if cause.is_wrong_value() || cause.is("25P02", &[]) => {
+            Some(cause) if cause.is_wrong_start() => {
                 *lock(&database.checked) = None;
-                Error::Conflict(format!(
-                    "{name}: the server has changed, or the connection had an open transaction"
-                ))
+                Error::wrong_start(name)
             }
             _ => Error::Work(error),
         })?;
@@ -75,6 +78,49 @@ impl Branch {
     }
 }
 
+impl LocalPool {
+    /// Makes the check that [`Branch::open`] has left for later, on the branch's own connection.
+    pub(crate) async fn identify(
+        &self,
+        cluster: &Cluster,
+        branch: &mut Branch,
+    ) -> Result<(), Error> {
+        let name = branch.terms.name.clone();
+        branch.check_failure()?;
+        let identity = cluster.identity(&name).await?;
+        let known = lock(&self.checked).clone();
+        // The first statements of a dialect for PostgreSQL assert its place. One for MySQL is replaced below.
+        if known
+            .is_some_and(|it| it.identity == identity && Arc::ptr_eq(&it.dialect, &branch.dialect))
+        {
+            return Ok(());
+        }
+        check_server(&name, &identity, self.server)?;
+        let asked = async {
+            let found = find(branch.session(), &identity).await?;
+            if self.server == Server::MySql {
+                let dialect = MySql::ask(branch.session(), &identity).await?;
+                branch.dialect = Arc::new(dialect);
+            }
+            anyhow::Ok(found)
+        };
+        let found = timeout(cluster.patience, asked).await;
+        let found = found.map_err(|_| Error::silent(&name))?;
+        let found = found.map_err(|error| branch.explain(error))?;
+        if found != identity.value {
+            // A connection to the former place of a database that has moved must not stay in the pool.
+            branch.session = None;
+            return Err(match cluster.ask_identity(&name).await? == identity {
+                true => wrong_database(&name, &found, &identity),
+                false => Error::Conflict(format!("{name}: the database has moved")),
+            });
+        }
+        let dialect = branch.dialect.clone();
+        *lock(&self.checked) = Some(Arc::new(Checked { identity, dialect }));
+        Ok(())
+    }
+}
+
 async fn check<D: Driver>(
     cluster: &Cluster,
     database: &Database<D>,
@@ -82,27 +128,39 @@ async fn check<D: Driver>(
     let name = &database.name;
     // The database may have moved since the last answer.
     let identity = cluster.ask_identity(name).await?;
-    if identity.server != D::SERVER {
-        return Err(Error::mistake(
-            name,
-            "its pool is for another kind of server",
-        ));
-    }
+    check_server(name, &identity, D::SERVER)?;
     let (found, dialect) = ask(&*database.pool, &identity).await.map_err(Error::Work)?;
     if found != identity.value {
-        let rights = match D::SERVER {
-            Server::Postgres => "",
-            Server::MySql => ", and that its user may insert into triumvir_branch",
-        };
-        let expected = &identity.value;
-        let text = format!(
-            "its pool leads to {found}, but the cluster to {expected}. Check the pool's URL{rights}"
-        );
-        return Err(Error::mistake(name, text));
+        return Err(wrong_database(name, &found, &identity));
     }
     let checked = Arc::new(Checked { identity, dialect });
     *lock(&database.checked) = Some(checked.clone());
     Ok(checked)
+}
+
+fn check_server(name: &str, identity: &Identity, server: Server) -> Result<(), Error> {
+    let mistake = || Error::mistake(name, "its pool is for another kind of server");
+    (identity.server == server)
+        .then_some(())
+        .ok_or_else(mistake)
+}
+
+fn wrong_database(name: &str, found: &str, identity: &Identity) -> Error {
+    let rights = match identity.server {
+        Server::Postgres => "",
+        Server::MySql => ", and that its user may insert into triumvir_branch",
+    };
+    let expected = &identity.value;
+    let text = format!(
+        "its pool leads to {found}, but the cluster to {expected}. Check the pool's URL{rights}"
+    );
+    Error::mistake(name, text)
+}
+
+/// The identity of the session's database.
+async fn find(session: &mut dyn Session, identity: &Identity) -> anyhow::Result<String> {
+    let query = format!("SELECT COALESCE(({}), 'no database')", identity.query);
+    Ok(session.query(&query).await?.unwrap_or_default())
 }
 
 async fn ask<D: Driver>(
@@ -110,8 +168,7 @@ async fn ask<D: Driver>(
     identity: &Identity,
 ) -> anyhow::Result<(String, Arc<dyn Dialect>)> {
     let mut session = Box::new(pool.begin("START TRANSACTION").await?);
-    let query = format!("SELECT COALESCE(({}), 'no database')", identity.query);
-    let found = session.query(&query).await?.unwrap_or_default();
+    let found = find(&mut *session, identity).await?;
     let dialect: Arc<dyn Dialect> = match D::SERVER {
         Server::Postgres => Arc::new(Postgres::ask(&mut *session).await?),
         Server::MySql => Arc::new(MySql::ask(&mut *session, identity).await?),

@@ -9,8 +9,8 @@ use triumvir_wire::document::prepared::COMMIT_FOLLOWS;
 
 use super::Terms;
 use super::dialect::Dialect;
-use crate::Isolation;
 use crate::driver::{Cause, Session};
+use crate::{Error, Isolation};
 
 /// Tells one database in one run of a server from all others. It costs less than the identity, which reads a file.
 const PLACE: &str =
@@ -70,6 +70,11 @@ impl Postgres {
     }
 }
 
+/// Whether [`NO_STANDBY`] has failed, before the COMMIT.
+pub(crate) fn has_met_standby(error: &Error) -> bool {
+    format!("{error:#}").contains("with a synchronous standby, a local step")
+}
+
 fn close_guard(terms: &Terms) -> String {
     Statements::postgres(&terms.name, terms.txn, "")
         .last
@@ -118,6 +123,10 @@ impl Dialect for Postgres {
     fn commit(&self, terms: &Terms, last: &str) -> String {
         let (close, unfence) = (close_guard(terms), self.unfence());
         format!("{close}; {last}; {NO_STANDBY}; {unfence}; COMMIT")
+    }
+
+    fn commit_reader(&self, terms: &Terms) -> String {
+        format!("{}; {}; COMMIT", close_guard(terms), self.unfence())
     }
 
     fn rollback(&self, _: &Terms) -> String {

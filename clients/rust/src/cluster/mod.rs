@@ -2,7 +2,7 @@
 
 mod turns;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ const BEGIN_MAX: Duration = Duration::from_secs(10);
 const ABORT_MAX: Duration = Duration::from_secs(3);
 /// The bits of a UUIDv7 below its time.
 const RANDOM_BITS: u32 = 80;
+const UNSETTLED_MAX: usize = 1000;
 
 /// Each step whose hooks have not ended holds a receiver, so that a test can wait for them.
 pub(crate) type StepHooks = watch::Sender<()>;
@@ -33,12 +34,30 @@ pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) patience: Duration,
     pub(crate) step_hooks: StepHooks,
-    /// The cluster's time in milliseconds, and when it was read. The clock of this machine may be wrong.
-    clock: Mutex<Option<(u64, Instant)>>,
+    /// The clock of this machine may be wrong.
+    clock: Mutex<Option<Clock>>,
     identities: Mutex<HashMap<String, (Arc<Identity>, Instant)>>,
     contested: Mutex<Contested>,
     /// The SQL of local steps.
     pub(crate) markers: OnceCell<v1::MarkersResponse>,
+    /// The latest one-phase commits with an unknown outcome, each with its database. A key does not show that.
+    unsettled: Mutex<VecDeque<(TxnId, Arc<str>)>>,
+}
+
+/// The cluster's time, and when it was read.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    millis: u64,
+    read: Instant,
+    is_doubted: bool,
+}
+
+impl Clock {
+    fn new_id(self) -> TxnId {
+        let millis = u128::from(self.millis) + self.read.elapsed().as_millis();
+        let random = draw_txn().as_u128() & ((1 << RANDOM_BITS) - 1);
+        TxnId::from_u128(millis << RANDOM_BITS | random)
+    }
 }
 
 /// How to recognise a participant's database.
@@ -59,22 +78,40 @@ impl Cluster {
             identities: Mutex::default(),
             contested: Mutex::default(),
             markers: OnceCell::new(),
+            unsettled: Mutex::default(),
         }
     }
 
     pub(crate) async fn new_id(&self) -> Result<TxnId, Error> {
-        let clock = lock(&self.clock).filter(|(_, read)| read.elapsed() < FRESH);
-        let Some((millis, read)) = clock else {
-            return self.begin(Vec::new()).await.map(|(txn, _)| txn);
-        };
-        let millis = u128::from(millis) + read.elapsed().as_millis();
-        let random = draw_txn().as_u128() & ((1 << RANDOM_BITS) - 1);
-        Ok(TxnId::from_u128(millis << RANDOM_BITS | random))
+        let clock = lock(&self.clock).filter(|it| !it.is_doubted && it.read.elapsed() < FRESH);
+        match clock {
+            Some(clock) => Ok(clock.new_id()),
+            None => self.begin(Vec::new()).await.map(|(txn, _)| txn),
+        }
     }
 
-    /// Makes the next transaction ask before it begins any work.
+    /// A new id without a request. Its clock must be checked before the cluster gets it.
+    pub(crate) fn guess_id(&self) -> TxnId {
+        lock(&self.clock).map_or_else(draw_txn, Clock::new_id)
+    }
+
+    /// Makes the next transaction ask before it relies on the cluster.
     pub(crate) fn doubt(&self) {
-        *lock(&self.clock) = None;
+        if let Some(clock) = &mut *lock(&self.clock) {
+            clock.is_doubted = true;
+        }
+    }
+
+    pub(crate) fn remember_unsettled(&self, key: TxnId, database: Arc<str>) {
+        let mut unsettled = lock(&self.unsettled);
+        unsettled.truncate(UNSETTLED_MAX - 1);
+        unsettled.push_front((key, database));
+    }
+
+    pub(crate) fn database_of(&self, key: TxnId) -> Option<Arc<str>> {
+        let unsettled = lock(&self.unsettled);
+        let found = unsettled.iter().find(|(own, _)| *own == key);
+        found.map(|(_, database)| database.clone())
     }
 
     /// Fails if one of the participants is down.
@@ -91,7 +128,11 @@ impl Cluster {
             Error::of_call(failure)
         })?;
         let txn = ids::txn("txn", &begun.txn).map_err(Error::of_call)?;
-        *lock(&self.clock) = Some((txn.millis(), Instant::now()));
+        *lock(&self.clock) = Some(Clock {
+            millis: txn.millis(),
+            read: Instant::now(),
+            is_doubted: false,
+        });
         Ok((txn, begun.participants))
     }
 

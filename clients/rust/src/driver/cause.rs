@@ -68,6 +68,20 @@ impl Cause {
         self.is("42P01", &[1146])
     }
 
+    pub(crate) fn is_denied(&self) -> bool {
+        self.is("42501", &[1142])
+    }
+
+    /// Whether NOT NULL is violated, which is how the insert of a marker refuses its time.
+    pub(crate) fn is_null(&self) -> bool {
+        self.is("23502", &[1048])
+    }
+
+    /// Whether a branch cannot begin because the server has changed, or the connection had an open transaction.
+    pub(crate) fn is_wrong_start(&self) -> bool {
+        self.is_wrong_value() || self.is("25P02", &[])
+    }
+
     /// Whether a setting has refused its value, which is how the first statements of a branch assert.
     pub(crate) fn is_wrong_value(&self) -> bool {
         self.is("22023", &[1231])

@@ -1,6 +1,8 @@
-//! The table `triumvir_step`, whose statements come from the cluster. docs/internals/local-steps.md explains them.
+//! Finds and creates the tables of markers: `triumvir_step` for local steps, and `triumvir_commit` for one-phase commits.
+//! docs/internals/local-steps.md explains their statements.
 
 mod marker;
+mod steps;
 mod table;
 mod template;
 
@@ -12,26 +14,30 @@ use tokio::time::Instant;
 use triumvir_wire::v1;
 
 pub(crate) use self::marker::Marker;
+pub(crate) use self::steps::StepTable;
 pub(crate) use self::table::Table;
 use crate::branch::LocalPool;
-use crate::driver::{Driver, Server};
+use crate::driver::Server;
 use crate::lock;
 
-/// What the local steps in one database share.
+/// What the users of one table in one database share.
 pub(crate) struct Markers {
-    database: Arc<str>,
+    pub(crate) database: Arc<str>,
+    /// What the table is for, in the words of an error.
+    purpose: &'static str,
     pub(crate) pool: Arc<LocalPool>,
-    /// The table's full name. It is looked up once, because a step may change the search path or the current database.
+    /// The table's full name. It is looked up once, because the work may change the search path or the current database.
     table: Mutex<Option<Arc<str>>>,
     /// For each kind of saga, when a sweep has last begun a batch.
     swept: Mutex<HashMap<String, Instant>>,
 }
 
 impl Markers {
-    pub(crate) fn new<D: Driver>(database: &str, pool: Arc<D>) -> Self {
+    pub(crate) fn new(database: &str, purpose: &'static str, pool: Arc<LocalPool>) -> Self {
         Self {
             database: database.into(),
-            pool: LocalPool::new(pool).into(),
+            purpose,
+            pool,
             table: Mutex::default(),
             swept: Mutex::default(),
         }
@@ -51,14 +57,29 @@ impl Markers {
 
     /// Returns the table's full name. It creates the table if that is missing.
     pub(crate) async fn locate(&self, sql: &v1::MarkerStatements) -> anyhow::Result<Arc<str>> {
-        if let Some(known) = lock(&self.table).clone() {
-            return Ok(known);
+        match self.look_up(sql).await? {
+            Some(name) => Ok(name),
+            None => Ok(self.remember(self.create(sql).await?)),
         }
-        let name = match self.find(sql).await? {
-            Some(name) => name,
-            None => self.create(sql).await?,
-        };
-        Ok(lock(&self.table).get_or_insert(name.into()).clone())
+    }
+
+    /// The same, but it creates nothing.
+    pub(crate) async fn look_up(
+        &self,
+        sql: &v1::MarkerStatements,
+    ) -> anyhow::Result<Option<Arc<str>>> {
+        if let Some(known) = lock(&self.table).clone() {
+            return Ok(Some(known));
+        }
+        Ok(self.find(sql).await?.map(|name| self.remember(name)))
+    }
+
+    fn remember(&self, name: String) -> Arc<str> {
+        lock(&self.table).get_or_insert(name.into()).clone()
+    }
+
+    pub(crate) fn forget(&self) {
+        *lock(&self.table) = None;
     }
 
     async fn find(&self, sql: &v1::MarkerStatements) -> anyhow::Result<Option<String>> {
@@ -79,8 +100,9 @@ impl Markers {
             .err()
             .map_or("it cannot be seen".to_owned(), |error| format!("{error:#}"));
         anyhow::bail!(
-            "{}: the table for local steps is missing ({why}). Create it, and grant SELECT, INSERT and DELETE on it: {create}",
-            self.database
+            "{}: the table for {} is missing ({why}). Create it, and grant SELECT, INSERT and DELETE on it: {create}",
+            self.database,
+            self.purpose
         )
     }
 }

@@ -11,7 +11,7 @@ use triumvir_wire::{sagas, v1};
 use super::Running;
 use super::step::Stop;
 use crate::cluster::Cluster;
-use crate::markers::{Marker, Markers, Table};
+use crate::markers::{Marker, Markers, StepTable};
 use crate::transaction::{Attempt, Done, call_hooks};
 use crate::{Database, Error, Isolation, Tx};
 
@@ -45,7 +45,7 @@ impl Local {
         };
         let statements = cluster.markers.get_or_try_init(|| claimed.markers());
         let statements = statements.await.map_err(Error::of_call)?;
-        let table = Table::open(self.markers.clone(), statements, claimed.clone());
+        let table = StepTable::open(self.markers.clone(), statements, claimed);
         let table = table.await.map_err(Error::Work)?;
         let worked = async {
             if let Some(why) = &local.close {
@@ -101,7 +101,7 @@ async fn marker_value(claimed: &StepAttempt, work: Running<'_>) -> anyhow::Resul
 /// Commits work that has succeeded. Returns the marker that counts, which an earlier attempt may have written.
 async fn commit(
     cluster: &Cluster,
-    table: &Table,
+    table: &StepTable,
     local: &v1::LocalAttempt,
     value: String,
     done: Done,
@@ -125,7 +125,11 @@ async fn commit(
 }
 
 /// The same for work that is rolled back. Its error is a refusal only if that needs no marker.
-async fn fail(table: &Table, local: &v1::LocalAttempt, mut error: Error) -> Result<Marker, Error> {
+async fn fail(
+    table: &StepTable,
+    local: &v1::LocalAttempt,
+    mut error: Error,
+) -> Result<Marker, Error> {
     if local.refusal_undoes
         && let Error::Work(own) = &error
         && let Some(Stop::Plain(StepError::Refused(why))) = own.downcast_ref()
@@ -145,7 +149,7 @@ async fn fail(table: &Table, local: &v1::LocalAttempt, mut error: Error) -> Resu
 }
 
 /// Returns the step's marker if it has one, and otherwise `error`.
-async fn read_after(table: &Table, error: Error) -> Result<Marker, Error> {
+async fn read_after(table: &StepTable, error: Error) -> Result<Marker, Error> {
     if matches!(error, Error::Leaked(_)) {
         return Err(error);
     }

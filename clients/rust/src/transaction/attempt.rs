@@ -11,9 +11,11 @@ use triumvir_wire::v1::BlockedAttempt;
 
 use super::Tx;
 use super::commit::Done;
+use super::route::Route;
 use crate::branch::Branch;
 use crate::cluster::{Cluster, Turn};
 use crate::driver::{Cause, Classify};
+use crate::one_phase::Commits;
 use crate::{Error, lock};
 
 /// The place of a database's branch. Whoever has the lock has the connection.
@@ -21,19 +23,23 @@ pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Branch>>>;
 
 pub(crate) struct Attempt {
     pub(super) cluster: Arc<Cluster>,
+    /// The program gets it only through [`Self::reveal_id`].
     pub(super) id: TxnId,
     /// Older work wins a conflict, so all attempts have the age of the first.
     pub(super) first: TxnId,
     pub(super) number: u32,
     /// Whether the commit request follows the last PREPARE at once. False after an attempt that was too slow for that.
     pub(super) is_prompt: AtomicBool,
-    began: Instant,
+    /// Whether it asks the cluster nothing before its commit, which may then have one phase.
+    pub(super) may_skip_cluster: bool,
+    pub(super) route: Mutex<Route>,
+    pub(super) began: Instant,
     pub(super) used: Mutex<Used>,
     /// `None` once the work has ended.
     open: Mutex<Option<Open>>,
 }
 
-/// What the decision about a retry needs.
+/// What the decisions about the commit and about a retry need.
 #[derive(Default)]
 pub(super) struct Used {
     pub(super) participants: BTreeSet<String>,
@@ -42,6 +48,8 @@ pub(super) struct Used {
     pub(super) drivers: Vec<Classify>,
     /// Whether a database could not be entered for lack of a connection.
     pub(super) lacks_connection: bool,
+    /// The databases whose branches have begun without the cluster.
+    pub(super) commits: BTreeMap<Arc<str>, Arc<Commits>>,
 }
 
 #[derive(Default)]
@@ -85,6 +93,7 @@ impl Attempt {
         (id, first): (TxnId, TxnId),
         number: u32,
         is_prompt: bool,
+        may_skip_cluster: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster,
@@ -92,18 +101,20 @@ impl Attempt {
             first,
             number,
             is_prompt: is_prompt.into(),
+            may_skip_cluster,
+            route: Mutex::new(Route::Undecided),
             began: Instant::now(),
             used: Mutex::default(),
             open: Mutex::new(Some(Open::default())),
         })
     }
 
-    pub(super) fn first(cluster: Arc<Cluster>, id: TxnId) -> Arc<Self> {
-        Self::new(cluster, (id, id), 1, true)
+    pub(super) fn first(cluster: Arc<Cluster>, id: TxnId, may_skip_cluster: bool) -> Arc<Self> {
+        Self::new(cluster, (id, id), 1, true, may_skip_cluster)
     }
 
     pub(crate) fn of_step(cluster: Arc<Cluster>, id: TxnId, number: u32) -> Arc<Self> {
-        Self::new(cluster, (id, id), number, number == 1)
+        Self::new(cluster, (id, id), number, number == 1, false)
     }
 
     pub(crate) fn of_local_step(cluster: Arc<Cluster>, branch: Branch, number: u32) -> Arc<Self> {
@@ -117,14 +128,25 @@ impl Attempt {
         attempt
     }
 
-    pub(super) fn next(&self, id: TxnId) -> Arc<Self> {
+    pub(super) fn next(&self, id: TxnId, may_skip_cluster: bool) -> Arc<Self> {
         let is_prompt = self.is_prompt.load(Ordering::Relaxed);
+        let first = match self.may_skip_cluster {
+            // It may be from a clock that was ahead.
+            true => self.first.min(id),
+            false => self.first,
+        };
         Self::new(
             self.cluster.clone(),
-            (id, self.first),
+            (id, first),
             self.number + 1,
             is_prompt,
+            may_skip_cluster,
         )
+    }
+
+    /// A program that has read the id of one attempt relies on the cluster in the later ones, too.
+    pub(super) fn next_may_skip_cluster(&self) -> bool {
+        self.may_skip_cluster && !matches!(*lock(&self.route), Route::Cluster)
     }
 
     pub(super) fn while_open<T>(
@@ -149,9 +171,12 @@ impl Attempt {
         let (branches, mistake) = open.take_branches();
         if let Some(branch) = open.duplicate {
             // The row may be missing on a standby server. It is durable once the cluster has committed a later branch
-            // there, which has no work. Drivers hide the warning by which a plain COMMIT could prove that.
+            // there, which has no work. Drivers hide the warning by which a plain COMMIT could prove that. A one-phase
+            // commit proves it, too, because it is chosen only where it can be known to be clean.
             join_all(branches.into_iter().map(Branch::roll_back)).await;
-            return Ok((None, Done::new(self.clone(), vec![branch], Vec::new())));
+            let mut done = Done::new(self.clone(), vec![branch], Vec::new());
+            done.confirms_duplicate = true;
+            return Ok((None, done));
         }
         let error = match (ended, open.doom, mistake) {
             (Ok(value), None, None) => {
@@ -159,6 +184,11 @@ impl Attempt {
             }
             (_, Some(error), _) | (Err(error), ..) | (.., Some(error)) => error,
         };
+        Err(self.fail(branches, error).await)
+    }
+
+    /// Rolls the branches back. Returns `error`, unless the work has ended a transaction itself.
+    pub(super) async fn fail(&self, branches: Vec<Branch>, error: Error) -> Error {
         let cause = self.cause(&error);
         let truer = join_all(
             branches
@@ -166,7 +196,7 @@ impl Attempt {
                 .map(|branch| branch.fail(cause.as_ref())),
         )
         .await;
-        Err(truer.into_iter().flatten().next().unwrap_or(error))
+        truer.into_iter().flatten().next().unwrap_or(error)
     }
 
     pub(super) fn participants(&self) -> Vec<String> {

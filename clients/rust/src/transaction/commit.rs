@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, join_all, try_join_all};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
-use triumvir_client::{ApiError, Code, CommitError, Failure, Part, Results};
+use triumvir_client::{ApiError, CommitError, Part, Results};
 
 use super::attempt::{Attempt, Effect};
 use crate::Error;
@@ -15,9 +15,11 @@ use crate::branch::{Branch, LINGER};
 
 /// The branches and effects of work that has returned.
 pub(crate) struct Done {
-    attempt: Arc<Attempt>,
-    branches: Vec<Branch>,
-    effects: Vec<Effect>,
+    pub(super) attempt: Arc<Attempt>,
+    pub(super) branches: Vec<Branch>,
+    pub(super) effects: Vec<Effect>,
+    /// Whether its only branch has no work, and commits to make a row durable that `once` has found.
+    pub(super) confirms_duplicate: bool,
 }
 
 /// The content of the commit request, and what must follow it.
@@ -38,42 +40,52 @@ impl Done {
             attempt,
             branches,
             effects,
+            confirms_duplicate: false,
         }
     }
 
     /// The branch and the hooks of a local step.
     pub(crate) fn into_local(mut self) -> (Branch, Vec<BoxFuture<'static, ()>>) {
-        let hooks = self.effects.into_iter().filter_map(|effect| match effect {
-            Effect::Hook(hook) => Some(hook),
-            _ => None,
-        });
         let branch = self.branches.pop().expect("a local step begins with one");
-        (branch, hooks.collect())
+        (branch, hooks_of(self.effects))
     }
 
     /// Runs in a task of its own, so that a dropped future cannot leave prepared work behind.
     pub(super) async fn commit(self) -> Result<Results, Error> {
-        let (txn, (answer, answered)) = (self.attempt.id, oneshot::channel());
+        let (attempt, (answer, answered)) = (self.attempt.clone(), oneshot::channel());
         let task = async move {
-            match answer.send(self.finish().await) {
-                Ok(()) => {}
-                Err(Ok(_)) => {
+            let attempt = self.attempt.clone();
+            let Err(unheard) = answer.send(self.finish().await) else {
+                return;
+            };
+            let txn = attempt.reveal_id();
+            match unheard {
+                Ok(_) => {
                     tracing::warn!(%txn, "the transaction has committed after its future was dropped")
                 }
-                Err(Err(error)) => {
+                Err(error) => {
                     tracing::warn!(%txn, %error, "the commit has failed after its future was dropped")
                 }
             }
         };
         tokio::spawn(task.in_current_span());
-        answered.await.unwrap_or_else(|_| {
-            let last = Failure::new(Code::OutcomeUnknown, "the task of the commit was stopped");
-            Err(Error::of_commit(CommitError::Unknown { txn, last }))
-        })
+        answered
+            .await
+            .unwrap_or_else(|_| Err(attempt.unknown("the task of the commit was stopped")))
     }
 
-    async fn finish(self) -> Result<Results, Error> {
+    async fn finish(mut self) -> Result<Results, Error> {
         let attempt = self.attempt.clone();
+        if attempt.may_skip_cluster {
+            match self.route().await {
+                Ok(Some(chosen)) => {
+                    self.commit_in_one_phase(chosen).await?;
+                    return Ok(Results::default());
+                }
+                Ok(None) => {}
+                Err(error) => return Err(attempt.fail(self.branches, error).await),
+            }
+        }
         let (mut prepared, ended) = self.prepare().await;
         if let Err(error) = ended {
             prepared.abort(&attempt).await;
@@ -213,6 +225,14 @@ impl Prepared {
         }
         Err(Error::of_commit(error))
     }
+}
+
+pub(super) fn hooks_of(effects: Vec<Effect>) -> Vec<BoxFuture<'static, ()>> {
+    let hooks = effects.into_iter().filter_map(|effect| match effect {
+        Effect::Hook(hook) => Some(hook),
+        _ => None,
+    });
+    hooks.collect()
 }
 
 /// A panic in one hook neither stops the others, nor hides the commit from the caller.

@@ -3,24 +3,22 @@
 mod attempt;
 mod commit;
 mod connection;
+mod route;
+mod settle;
 mod tx;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-use triumvir_client::{Client, Code, Results};
+use triumvir_client::{Client, Code, Results, TxnId};
 
 pub(crate) use self::attempt::Attempt;
 pub(crate) use self::commit::{Done, call_hooks};
 pub use self::connection::Connection;
 pub use self::tx::Tx;
 use crate::cluster::Cluster;
+use crate::pauses::Pauses;
 use crate::{Builder, Error};
-
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) type RetryOn = Arc<dyn Fn(&anyhow::Error) -> bool + Send + Sync>;
 
@@ -29,13 +27,15 @@ pub(crate) type RetryOn = Arc<dyn Fn(&anyhow::Error) -> bool + Send + Sync>;
 pub struct Triumvir {
     pub(crate) cluster: Arc<Cluster>,
     retry_on: Option<RetryOn>,
+    one_phase: bool,
 }
 
 impl Triumvir {
-    pub(crate) fn new(cluster: Cluster, retry_on: Option<RetryOn>) -> Self {
+    pub(crate) fn new(cluster: Cluster, retry_on: Option<RetryOn>, one_phase: bool) -> Self {
         Self {
             cluster: Arc::new(cluster),
             retry_on,
+            one_phase,
         }
     }
 
@@ -97,16 +97,17 @@ impl Triumvir {
                 "inside a transaction, use `transact`".to_owned(),
             ));
         }
-        let mut pauses = Pauses {
-            next: PAUSE_MIN,
-            until: Instant::now() + self.cluster.patience,
-        };
+        let mut pauses = Pauses::new(self.cluster.patience);
         let name = std::any::type_name_of_val(&work);
         let (mut was_blocked, mut turn) = (false, None);
         if self.cluster.is_jammed(name) {
             turn = self.cluster.take_turn(name, None, pauses.until).await;
         }
-        let mut attempt = Attempt::first(self.cluster.clone(), self.cluster.new_id().await?);
+        let mut attempt = Attempt::first(
+            self.cluster.clone(),
+            self.new_id(self.one_phase).await?,
+            self.one_phase,
+        );
         loop {
             let committed = async {
                 let (value, done) = attempt.run(&mut work).await?;
@@ -124,7 +125,15 @@ impl Triumvir {
             if was_blocked || self.cluster.is_jammed(name) {
                 turn = self.cluster.take_turn(name, blocked, pauses.until).await;
             }
-            attempt = attempt.next(self.cluster.new_id().await?);
+            let may_skip_cluster = attempt.next_may_skip_cluster();
+            attempt = attempt.next(self.new_id(may_skip_cluster).await?, may_skip_cluster);
+        }
+    }
+
+    async fn new_id(&self, may_skip_cluster: bool) -> Result<TxnId, Error> {
+        match may_skip_cluster {
+            true => Ok(self.cluster.guess_id()),
+            false => self.cluster.new_id().await,
         }
     }
 
@@ -166,22 +175,5 @@ impl Triumvir {
 impl fmt::Debug for Triumvir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Triumvir").finish_non_exhaustive()
-    }
-}
-
-struct Pauses {
-    next: Duration,
-    until: Instant,
-}
-
-impl Pauses {
-    /// Returns false if the patience has ended.
-    async fn wait(&mut self) -> bool {
-        let has_time = Instant::now() < self.until;
-        if has_time {
-            sleep(rand::random_range(self.next / 2..self.next)).await;
-            self.next = PAUSE_MAX.min(self.next * 2);
-        }
-        has_time
     }
 }

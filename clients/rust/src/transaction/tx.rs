@@ -42,9 +42,11 @@ pub struct Tx<'a> {
 
 impl Tx<'_> {
     /// The transaction's id. Each attempt has its own.
+    ///
+    /// With [`Builder::one_phase`](crate::Builder::one_phase), this call sends the transaction through the cluster.
     #[must_use]
     pub fn id(&self) -> TxnId {
-        self.attempt.id
+        self.attempt.reveal_id()
     }
 
     /// The number of this attempt, from 1.
@@ -303,8 +305,12 @@ impl Tx<'_> {
     async fn open<D: Driver>(&self, database: &Database<D>) -> Result<Branch, Error> {
         self.refuse_if_local("enter another database")?;
         let (cluster, name) = (&self.attempt.cluster, &database.name);
+        let checks_later = self.attempt.may_skip_cluster && !database.markers.pool.has_outer();
         let time = {
             let mut used = lock(&self.attempt.used);
+            if checks_later {
+                used.commits.insert(name.clone(), database.commits.clone());
+            }
             used.participants.insert(name.to_string());
             used.drivers.push(D::cause);
             match used.drivers.len() {
@@ -313,7 +319,8 @@ impl Tx<'_> {
             }
         };
         self.begin_call()?;
-        let opened = tokio::time::timeout(time, Branch::open(cluster, database, self.id())).await;
+        let opened = Branch::open(cluster, database, self.attempt.id, checks_later);
+        let opened = tokio::time::timeout(time, opened).await;
         lock(&self.attempt.used).lacks_connection |=
             matches!(opened, Err(_) | Ok(Err(Error::Work(_))));
         let branch = opened.map_err(|_| {
@@ -373,7 +380,11 @@ impl<'a> Tx<'a> {
 
 impl fmt::Debug for Tx<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Tx").field(&self.id()).finish()
+        match self.attempt.may_skip_cluster {
+            // A log must neither change how the transaction commits, nor get an id that the cluster would call aborted.
+            true => f.debug_tuple("Tx").finish_non_exhaustive(),
+            false => f.debug_tuple("Tx").field(&self.attempt.id).finish(),
+        }
     }
 }
 

@@ -3,15 +3,20 @@
 mod contract;
 mod libraries;
 mod local;
+mod logs;
 mod mysql;
+mod one_phase;
 mod pooler;
 mod postgres;
+mod proxy;
 mod rolled_back;
 mod shop;
 mod standby;
 mod test_server;
 mod waits;
 mod without_drivers;
+
+use self::one_phase::{choice, lost, table};
 
 macro_rules! contract {
     ($module:ident, $library:ty) => {
@@ -37,6 +42,25 @@ macro_rules! contract {
             expired_markers_are_deleted
         ], rolled_back: [
             a_test_sees_its_commits_and_leaves_nothing
+        ], choice: [
+            one_phase_needs_no_cluster
+            one_phase_is_not_chosen_if_the_cluster_is_needed
+            one_phase_is_for_no_step_and_no_client_without_it
+            one_phase_leaves_a_test_its_transaction
+            one_phase_prepares_nothing_in_a_wrong_database
+            one_phase_commits_nothing_after_a_mistake
+            one_phase_handles_a_message_once
+        ], lost: [
+            one_phase_returns_after_a_lost_answer
+            one_phase_retries_after_a_lost_commit
+            one_phase_keeps_a_late_commit_out
+            one_phase_waits_for_an_open_marker
+            one_phase_is_settled_later_by_another_client
+            one_phase_calls_no_expired_key_aborted
+            one_phase_goes_on_after_a_drop_and_logs_its_key
+        ], table: [
+            one_phase_falls_back_without_the_table_and_warns
+            one_phase_deletes_only_old_rows
         ]);
     };
     ($module:ident, $library:ty, $($file:ident: [$($test:ident)*]),*) => {

@@ -1,14 +1,15 @@
-//! A local step is not reported while the standby server may lack it. Each test needs a server of its own, and MariaDB
-//! needs a binary log.
+//! Neither a local step nor a one-phase commit is reported while the standby server may lack it. Each test needs a server of
+//! its own, and MariaDB needs a binary log.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use sqlx::{MySqlPool, PgPool};
-use triumvir::SagaState;
 use triumvir::testing::with_workers;
+use triumvir::{Error, SagaState};
 
 use crate::libraries::{Library, is_mysql, url};
+use crate::one_phase::without_cluster;
 use crate::shop::Shop;
 
 /// Each pair has the statements that make the server wait for a standby server, and that end this.
@@ -25,7 +26,14 @@ async fn fails_while_the_server_waits<L: Library>(
         .local("add", &shop.stock, async |tx, _| {
             L::send(&tx, &shop.stock, &shop.addition(1)).await
         });
+    let offline = Shop::<L>::offline().await?;
+    let hasty = without_cluster().one_phase(true);
+    let hasty = hasty.patience(Duration::from_secs(5)).build()?;
     let test = with_workers([saga.work()], async {
+        let before = offline
+            .triumvir
+            .transact(async |tx| offline.take(&tx).await);
+        before.await?;
         saga.start("before", &()).await?;
         server.advance(Duration::ZERO).await?;
         for [on, _] in pairs {
@@ -33,6 +41,13 @@ async fn fails_while_the_server_waits<L: Library>(
         }
         // For a second, the client believes what the server has said before.
         tokio::time::sleep(Duration::from_secs(2)).await;
+        let mut during = Box::pin(hasty.transact(async |tx| offline.take(&tx).await));
+        let ended = loop {
+            match tokio::time::timeout(Duration::from_millis(50), &mut during).await {
+                Ok(ended) => break ended,
+                Err(_) => meanwhile(&admin).await?,
+            }
+        };
         let mut seen = saga.start("during", &()).await?;
         while seen.failures < 2 || !seen.error.contains("standby") {
             ensure!(seen.state() != SagaState::Done, "{seen:?}");
@@ -47,10 +62,21 @@ async fn fails_while_the_server_waits<L: Library>(
             meanwhile(&admin).await?;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        // In PostgreSQL, the transaction has needed the cluster, which is down.
+        match ended {
+            Err(Error::Unknown { txn, .. }) if is_mysql() => {
+                ensure!(offline.triumvir.settle(&offline.stock, txn).await?);
+            }
+            ended => ensure!(
+                matches!(ended, Err(Error::Unavailable(_))) && !is_mysql(),
+                "{ended:?}"
+            ),
+        }
         Ok(())
     });
     tokio::time::timeout(Duration::from_secs(120), test).await??;
     assert_eq!(shop.counters().await?, [0, 2]);
+    assert_eq!(offline.counters().await?, [0, 1 + i32::from(is_mysql())]);
     Ok(())
 }
 

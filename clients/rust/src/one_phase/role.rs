@@ -1,0 +1,45 @@
+//! Asks a branch whether it has written. This crate does not see the work's statements.
+
+use super::Commits;
+use crate::Error;
+use crate::branch::Branch;
+
+/// Work that has ended its transaction has no writes left, and must not pass for a reader.
+const HAS_GUARD: &str = "SELECT FROM pg_catalog.pg_cursors WHERE starts_with(name, 'triumvir_')";
+/// Such a transaction can be prepared, but cannot insert a marker.
+const IS_READ_ONLY: &str = "current_setting('transaction_read_only') = 'on'";
+
+pub(crate) struct Role {
+    pub(crate) is_writer: bool,
+    /// Whether it can insert a marker, and know that its commit is clean.
+    pub(crate) can_commit: bool,
+}
+
+impl Commits {
+    /// It fails after any mistake of a reader's work, because the errors of a reader's commit come too late.
+    pub(crate) async fn role(&self, branch: &mut Branch) -> Result<Role, Error> {
+        let sql = self.sql();
+        let (Some(has_only_read), Some(has_standby)) = (&sql.has_only_read, &sql.has_standby)
+        else {
+            return Ok(Role {
+                is_writer: true,
+                can_commit: true,
+            });
+        };
+        let query = format!(
+            "SELECT concat(EXISTS ({HAS_GUARD}), EXISTS ({has_only_read}), EXISTS ({has_standby}) OR {IS_READ_ONLY})"
+        );
+        let answer = branch.query(&query).await?.unwrap_or_default();
+        let &[b't', has_only_read, needs_cluster] = answer.as_bytes() else {
+            return Err(Error::Leaked(branch.terms.name.to_string()));
+        };
+        let is_writer = has_only_read != b't';
+        if !is_writer {
+            branch.check_work().await?;
+        }
+        Ok(Role {
+            is_writer,
+            can_commit: needs_cluster == b'f',
+        })
+    }
+}

@@ -1,0 +1,50 @@
+//! Finds out how a transaction with an unknown outcome has ended.
+
+use triumvir_client::{Applied, CommitError, TxnId};
+
+use crate::one_phase::{is_key, unsettled};
+use crate::{Database, Error, Triumvir};
+
+impl Triumvir {
+    /// Aborts the transaction of an [`Error::Unknown`] unless it is committed, and returns whether it is committed.
+    ///
+    /// After [a one-phase commit](crate::Builder::one_phase), this asks `database`, and must be called within an hour. **Pass
+    /// the database that the error's text names**, because any other would call the transaction aborted. For all other ids,
+    /// this asks the cluster, and does not use `database`. The client need not have the setting.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unknown`] again, if nobody has answered within the patience, or the outcome has expired.
+    pub async fn settle<D>(&self, database: &Database<D>, txn: TxnId) -> Result<bool, Error> {
+        let cluster = &self.cluster;
+        if is_key(txn) {
+            return match cluster.database_of(txn) {
+                Some(own) if own != database.name => {
+                    let why = format!("{} cannot know it", database.name);
+                    Err(unsettled(&own, txn, &why))
+                }
+                _ => database.commits.settle(None, txn, cluster.patience).await,
+            };
+        }
+        let client = cluster.client.with_timeout(cluster.patience);
+        let report = client.decide(txn).await.map_err(|failure| {
+            let last = failure.with_applied(Applied::Unknown);
+            Error::of_commit(CommitError::Unknown { txn, last })
+        })?;
+        match report.applied() {
+            Applied::Applied => Ok(true),
+            Applied::NotApplied => Ok(false),
+            _ => {
+                let parts = report
+                    .ended_otherwise
+                    .iter()
+                    .map(|part| format!("; {part}"));
+                let (state, parts) = (report.state, String::from_iter(parts));
+                Err(Error::unknown(
+                    txn,
+                    format!("its state is {state:?}{parts}"),
+                ))
+            }
+        }
+    }
+}
