@@ -102,7 +102,7 @@ describe("one-phase commits", () => {
   test("what the cluster must know goes through it", async (test) => {
     const databases = await both(test);
     const [own, passed] = [withCluster(databases), await opened(test, "stock")];
-    const saga = own.saga("one-phase").wait("go");
+    const saga = own.saga(`one-phase-${nextNumber()}`).wait("go");
     working(test, saga);
     const second = (n) => `with w as (${insert(n)} returning n) select n from w`;
     const conditions = {
@@ -147,7 +147,7 @@ describe("one-phase commits", () => {
 
   test("steps and joined transactions go through the cluster", async (test) => {
     const [own, n, before] = [withCluster(await both(test)), nextNumber(), await countMarkers()];
-    const saga = own.saga("one-phase-step").step("write", (step) => step.at("orders", write(n)).then(ignore));
+    const saga = own.saga(`one-phase-${n}`).step("write", (step) => step.at("orders", write(n)).then(ignore));
     working(test, saga);
     assert.equal(await ending(saga.start(1)), "done");
     const joined = async (t) => {
