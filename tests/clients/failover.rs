@@ -3,7 +3,8 @@
 //!
 //! Each package has a program in `failover`, whose argument names its driver and its kind of saga. The saga's first local
 //! step inserts its key into the table `effects`, and the second one refuses if the input is `false`. For each line
-//! `transaction NAME`, `once NAME` or `single NAME`, the program inserts the name, and prints what it was told.
+//! `transaction NAME`, `once NAME`, `single NAME` or `one-phase NAME`, the program inserts the name, and prints what it was
+//! told. The last two write only to `orders`, and the last uses a client that commits in one phase.
 
 mod audit;
 mod scenario;

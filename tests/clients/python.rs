@@ -11,6 +11,7 @@ const ONCE: &str = "tests/test_once.py";
 const REGISTERED: &str = "tests/test_registered.py";
 const CARELESS: &str = "tests/test_careless.py";
 const LOCAL_STEPS: &str = "tests/test_local_steps.py";
+const ONE_PHASE: &str = "tests/test_one_phase.py";
 const OUTBOX: &str = "tests/test_outbox.py";
 const CACHES: &str = "tests/test_django_caches.py";
 const CELERY_WORKER: &str = "tests/test_celery_worker.py";
@@ -66,6 +67,7 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         ONCE,
         REGISTERED,
         LOCAL_STEPS,
+        ONE_PHASE,
         OUTBOX,
         CACHES,
         FORMER_PRIMARY,

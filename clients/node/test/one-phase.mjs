@@ -176,7 +176,7 @@ describe("one-phase commits", () => {
       const [n, from] = [nextNumber(), warnings.length];
       let calls = 0;
       await assertThroughCluster(withCluster(databases), async (t) => {
-        calls++;
+        if (calls++) assert(t.firstAttempt <= t.id, "the first attempt is in the future");
         await t.at("orders", write(n));
         await t.at("stock", ...second, write(n));
       });
@@ -296,7 +296,45 @@ describe("one-phase commits", () => {
     assert.equal(await countMarkers(), before);
   });
 
-  if (isMysql) return;
+  if (isMysql) {
+    test("in MySQL, a marker that has committed before a failed XA END is not taken for the work", async (test) => {
+      const [orders, n] = [closing(test, newPool("orders", "app")), nextNumber()];
+      let [calls, isDeadlocked] = [0, false];
+      // It plays MySQL after a procedure has swallowed a deadlock.
+      const played = async (sql) => {
+        if (sql === "SELECT version()") return "SELECT '8.4.0'";
+        if (!isDeadlocked) return sql;
+        if (sql.startsWith("INSERT")) return query("orders", sql.replace(/\/\*M!.*?\*\//, "")).then(() => "DO 0");
+        if (!sql.startsWith("XA END")) return sql;
+        isDeadlocked = false;
+        return "SIGNAL SQLSTATE 'XA102' SET MYSQL_ERRNO = 1614";
+      };
+      orders.on("connection", (connection) => {
+        const { query } = connection;
+        connection.query = (given, ...rest) =>
+          void played(given.sql ?? given).then((sql) => query.call(connection, given.sql ? { ...given, sql } : sql, ...rest));
+      });
+      await assertInOnePhase(await alone(test, { orders }), async (t) => {
+        await t.at("orders", write(n + calls));
+        isDeadlocked = !calls++;
+      });
+      await assertRows(n, [n + 1], []);
+    });
+    return;
+  }
+
+  test("a writer that may not insert its marker goes through the cluster", async (test) => {
+    const own = withCluster({ orders: await opened(test) });
+    const after = (sql, n) => (t) => t.at("orders", (db) => write(n)(db).then(() => db.query(sql)));
+    for (const sql of ["set local role narrow", "select set_config('role', 'narrow', true)", "set transaction read only"]) {
+      const n = nextNumber();
+      await assertThroughCluster(own, after(sql, n));
+      await assertRows(n, [n], []);
+    }
+    const readOnly = (db) => db.query("set transaction read only").then(() => read(db));
+    await assertThroughCluster(own, (t) => t.at("orders", readOnly, { isolation: "serializable" }));
+    await assertInOnePhase(own, after("set local work_mem = '8MB'", nextNumber()));
+  });
 
   test("a transaction that only reads needs neither the cluster nor a right to write", async (test) => {
     await query("orders", "grant select on t to narrow");

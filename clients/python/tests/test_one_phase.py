@@ -14,6 +14,7 @@ from unittest import mock
 
 import outboxes
 import psycopg
+import pymysql
 import pytest
 import servers
 import stacks
@@ -26,6 +27,7 @@ from stacks import at_once, done
 
 import triumvir.django
 from triumvir import AlreadyDone, AsyncOutbox, NotPrepared, Outbox, Triumvir, Unavailable, Unknown, ids
+from triumvir.cluster.exchange import Cluster
 from triumvir.django.outbox import Outbox as DjangoOutbox
 from triumvir.django.settings import Client as DjangoClient
 from triumvir.one_phase import table
@@ -333,6 +335,56 @@ def test_a_read_only_transaction_works(proxy, level):
             orders.execute("set transaction read only")
             orders.execute("select count(*) from t")
     assert (uuid.UUID(transaction.id).version, markers()) == (7 if level == "serializable" else 8, {})
+
+
+@only_postgres
+@pytest.mark.parametrize(
+    "change", ["set local role narrow", "select set_config('role', 'narrow', true)", "set transaction read only"]
+)
+@using(SOME)
+async def test_a_writer_that_may_not_insert_its_marker_goes_through_the_cluster(app, change):
+    await app.check_cluster(await app.run(app.connected, then=lambda _: app.execute(change)))
+    assert app.written() == [0]
+
+
+@only_postgres
+@using(SOME)
+async def test_a_harmless_setting_needs_no_cluster(app):
+    txn = await app.run(then=lambda _: app.execute("set local work_mem = '8MB'"))
+    assert markers() == {key_of(txn): False}
+
+
+@pytest.mark.parametrize("writes", [["orders"], servers.DATABASES], ids=len)
+@using([*THREADS, *DJANGO])
+async def test_a_retry_takes_a_turn_only_after_several_databases(app, writes):
+    async def then(_):
+        if len(app.tried) == 2:
+            timeout = "signal sqlstate 'HY000' set mysql_errno = 1205"
+            await app.execute(timeout if IS_MYSQL else "do $$ begin raise lock_not_available; end $$")
+
+    # A client that knows only one database never takes a turn.
+    await app.run(app.connected, writes=servers.DATABASES)
+    with mock.patch.object(Cluster, "turn", autospec=True, side_effect=Cluster.turn) as turn:
+        await app.run(app.connected, writes=writes, then=then)
+    assert (app.written(), turn.called) == ([0, 2], len(writes) > 1)
+
+
+@pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL has no table triumvir_branch")
+def test_a_duplicate_waits_in_a_database_that_no_adapter_has_visited(proxy, nobody, monkeypatch):
+    def without_table(cursor, statement, *arguments):
+        if "FROM triumvir_branch" in statement:
+            holder.commit()
+        return execute(cursor, statement.replace("triumvir_branch", "triumvir_absent"), *arguments)
+
+    name, execute = uuid.uuid4().hex, pymysql.cursors.Cursor.execute
+    client = Triumvir([nobody], databases={"orders": lambda: servers.connect("orders")}, one_phase=True)
+    with closing(client), closing(servers.connect("orders")) as holder:
+        holder.begin()
+        txn = ids.new_id(ids.now_millis())
+        holder.cursor().execute(f"insert into triumvir_received values ('shop', '{name}', '{txn}', now())")
+        monkeypatch.setattr(pymysql.cursors.Cursor, "execute", without_table)
+        with pytest.raises(AlreadyDone), client.begin() as transaction, transaction.at("orders", once=("shop", name)):
+            pass
 
 
 def narrow():

@@ -9,8 +9,9 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// The programs outside the module.
-const OTHERS: [&str; 14] = [
+const OTHERS: [&str; 15] = [
     "../../benches/go/commits.go",
+    "../../benches/go/onephase.go",
     "../../benches/go/order.go",
     "../../docs/examples/go/client/main.go",
     "../../docs/examples/go/driver/main.go",

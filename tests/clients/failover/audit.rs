@@ -22,7 +22,8 @@ impl Scenario {
         let stock = self.pair.sql("stock", "select name from effects").await?;
         let mut wrong = self.audit_outbox(&orders).await?;
         for (name, told) in &self.told {
-            let whole = [1, usize::from(!name.contains("single"))];
+            let is_single = name.contains("single") || name.contains("one-phase");
+            let whole = [1, usize::from(!is_single)];
             let found = [count(&orders, name), count(&stock, name)];
             let is_right = match &**told {
                 "committed" | "already" => found == whole,

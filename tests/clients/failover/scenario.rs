@@ -90,7 +90,7 @@ pub(super) async fn run(
 fn verbs(kind: &str) -> &'static [&'static str] {
     match kind {
         "java" => &["transaction", "single"],
-        _ => &["transaction", "single", "once"],
+        _ => &["transaction", "single", "one-phase", "once"],
     }
 }
 

@@ -7,9 +7,6 @@ import (
 	"slices"
 )
 
-// Whether the session, as the application has left it, would let the marker in.
-const mayInsert = "SELECT 1 WHERE current_setting('transaction_read_only') = 'off' AND has_table_privilege(%s, 'INSERT')"
-
 // Choose follows Seal. It reports whether these branches can commit without the cluster, and returns their writer, if
 // they have one.
 func Choose(ctx context.Context, branches []*Shared) (writer *Shared, isAlone bool, err error) {
@@ -50,7 +47,12 @@ func (s *Shared) canCommitAlone(ctx context.Context) (bool, error) {
 	}
 	// A read-only transaction at SERIALIZABLE counts as a writer. It can be prepared, but cannot have a marker.
 	if s.hasSet || !s.isKnownWriter() {
-		if may, err := s.holds(ctx, fmt.Sprintf(mayInsert, literal(s.Database.markers.fullName))); !may {
+		markers := s.Database.markers
+		query, err := markers.fill(values{"name": fmt.Sprintf("%x", markers.fullName)}, quoted, markers.MayInsert)
+		if err != nil {
+			return false, err
+		}
+		if may, err := s.holds(ctx, query[0]); !may {
 			return false, err
 		}
 	}

@@ -220,7 +220,11 @@ func (m *mysql) Holder(ctx context.Context) (string, error) {
 	if holder != "" {
 		marker := fmt.Sprintf("triumvir_branch WHERE participant IN ('%s', '%[1]s ') AND txn = '%s'", m.Participant, stored(holder))
 		// Without the right to read it, every holder counts as prepared.
-		if prepared, failure := m.conn.Ask(ctx, "SELECT txn FROM "+marker); mysqlNumber(failure) != myDenied {
+		switch prepared, failure := m.conn.Ask(ctx, "SELECT txn FROM "+marker); mysqlNumber(failure) {
+		case myDenied:
+		case myNoTable:
+			holder = "" // The database has only one-phase commits, and no adapter.
+		default:
 			holder, err = prepared, failure
 		}
 	}

@@ -28,6 +28,7 @@ type markerSQL struct {
 	// Only one-phase commits have these.
 	HasOnlyRead string   `json:"has_only_read"`
 	HasStandby  string   `json:"has_standby"`
+	MayInsert   string   `json:"may_insert"`
 	RolledBack  []string `json:"rolled_back"`
 
 	purpose

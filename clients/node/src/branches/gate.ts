@@ -15,6 +15,7 @@ import { noteErrorOfBlock, noteRefusedLock } from "./transient";
 
 const WRITE = /^\s*(insert|update|delete|merge)\b/i;
 
+const maySet = ({ verb, text }: Scanned) => verb === "set" || verb === "isolate" || /set_config/i.test(text);
 const isRollback = ({ verb, mistake }: Scanned) => verb.startsWith("rollback") || mistake === mistakes.ROLLED_BACK;
 
 export class BranchGate implements Gate {
@@ -25,6 +26,8 @@ export class BranchGate implements Gate {
   isUsed = false;
   /** Whether an INSERT, UPDATE, DELETE or MERGE is known to have succeeded. */
   hasWritten = false;
+  /** Whether a statement may have changed the role or the access mode. */
+  hasSet = false;
   /** Whether there were queries whose end the gate does not see. */
   private hasStreams = false;
   lost?: Error;
@@ -109,6 +112,7 @@ export class BranchGate implements Gate {
     if (this.controls(sql)) this.note(mistakes.UNFOLLOWED);
     this.throwObstacle();
     this.isUsed = this.hasStreams = true;
+    this.hasSet ||= this.branch.parse(sql).some(maySet);
     this.branch.noteRead();
   }
 
@@ -221,6 +225,7 @@ export class BranchGate implements Gate {
     if (due) this.sendAhead(() => this.branch.ask(...due));
     const { replacement, target } = this.admit(passage, statements);
     this.isUsed = true;
+    this.hasSet ||= statements.some(maySet);
     this.pending.set(passage, undefined);
     const { ahead } = this;
     const restored = passage.restore && deferred<void>();

@@ -98,8 +98,11 @@ export class Mysql extends Branch {
     return isAcknowledged(this, async () => {
       if (this.galera) await this.galera.releaseGuard();
       const last = [...statements, ...restore, ...commit];
+      const batch = this.entry.state.onePhaseId ? this.joined(last) : last;
+      // If XA END fails in MySQL, the marker may have committed without the work. So settling must not follow.
+      if (this.entry.state.onePhaseId && batch.length > 1) await this.askLingering(...batch.splice(0, batch.length - 1));
       this.commitStage ??= "sent";
-      await this.askLingering(...(this.entry.state.onePhaseId ? this.joined(last) : last));
+      await this.askLingering(...batch);
       [this.hasStarted, this.commitStage] = [false, "succeeded"];
     });
   }

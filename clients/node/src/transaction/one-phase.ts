@@ -94,6 +94,7 @@ export class OnePhase {
     const [branch, upkeep] = [held.branch as Branch, this.upkeeps.get(held.visit.participant) as Upkeep];
     const { table } = upkeep;
     if (!table) return void upkeep.warnOfLack();
+    if (!(await mayInsert(branch, table))) return undefined;
     const isBlind = branch instanceof Postgres && branch.hidesWarnings();
     if (isBlind && (await branch.ask(STATEMENTS.postgres.has_standby))) return undefined;
     return { held, branch, upkeep, table, key: newKey() };
@@ -102,6 +103,13 @@ export class OnePhase {
 
 function isKnownWriter(branch: Branch): boolean {
   return !(branch instanceof Postgres) || branch.gate.hasWritten;
+}
+
+/** A read-only transaction at SERIALIZABLE counts as a writer. It can be prepared, but cannot have a marker. */
+async function mayInsert(branch: Branch, table: string): Promise<boolean> {
+  if (!(branch instanceof Postgres) || (branch.gate.hasWritten && !branch.gate.hasSet)) return true;
+  const name = `'${Buffer.from(table).toString("hex")}'`;
+  return Boolean(await branch.askGuarded(STATEMENTS.postgres.may_insert.replace("{name}", name)));
 }
 
 async function hasOnlyRead(branch: Branch): Promise<boolean> {

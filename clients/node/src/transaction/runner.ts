@@ -2,6 +2,7 @@ import type { Engine } from "../branches/fate";
 import { scopes, waitingAround } from "../branches/scopes";
 import type { Source } from "../branches/source";
 import { awaited, isFinal, isTransient } from "../branches/transient";
+import { millisOf } from "../cluster/clock";
 import type { Cluster } from "../cluster/cluster";
 import { Turns } from "../cluster/turns";
 import { checkedId, checkFunction, checkName, checkOptions, finished } from "../common/checks";
@@ -143,6 +144,8 @@ export class Runner {
       if (hasTurn) await turns.take(until, signal);
       try {
         const id = mayUseOnePhase ? cluster.guessId() : (cluster.localId() ?? (await cluster.fetchId(signal)));
+        // The first id may be from a clock that was ahead. With it, the work would lose every conflict.
+        if (this.onePhase && first && millisOf(id) < millisOf(first)) first = id;
         state = new State(cluster, id, this.passedBlock, (first ??= id));
         if (mayUseOnePhase) state.onePhase = new OnePhase(state);
         state.isPrompt = isPrompt;

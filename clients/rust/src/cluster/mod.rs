@@ -2,7 +2,7 @@
 
 mod turns;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,7 +24,6 @@ const BEGIN_MAX: Duration = Duration::from_secs(10);
 const ABORT_MAX: Duration = Duration::from_secs(3);
 /// The bits of a UUIDv7 below its time.
 const RANDOM_BITS: u32 = 80;
-const UNSETTLED_MAX: usize = 1000;
 
 /// Each step whose hooks have not ended holds a receiver, so that a test can wait for them.
 pub(crate) type StepHooks = watch::Sender<()>;
@@ -40,8 +39,6 @@ pub(crate) struct Cluster {
     contested: Mutex<Contested>,
     /// The SQL of local steps.
     pub(crate) markers: OnceCell<v1::MarkersResponse>,
-    /// The latest one-phase commits with an unknown outcome, each with its database. A key does not show that.
-    unsettled: Mutex<VecDeque<(TxnId, Arc<str>)>>,
 }
 
 /// The cluster's time, and when it was read.
@@ -78,7 +75,6 @@ impl Cluster {
             identities: Mutex::default(),
             contested: Mutex::default(),
             markers: OnceCell::new(),
-            unsettled: Mutex::default(),
         }
     }
 
@@ -100,18 +96,6 @@ impl Cluster {
         if let Some(clock) = &mut *lock(&self.clock) {
             clock.is_doubted = true;
         }
-    }
-
-    pub(crate) fn remember_unsettled(&self, key: TxnId, database: Arc<str>) {
-        let mut unsettled = lock(&self.unsettled);
-        unsettled.truncate(UNSETTLED_MAX - 1);
-        unsettled.push_front((key, database));
-    }
-
-    pub(crate) fn database_of(&self, key: TxnId) -> Option<Arc<str>> {
-        let unsettled = lock(&self.unsettled);
-        let found = unsettled.iter().find(|(own, _)| *own == key);
-        found.map(|(_, database)| database.clone())
     }
 
     /// Fails if one of the participants is down.

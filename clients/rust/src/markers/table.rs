@@ -7,7 +7,7 @@ use triumvir_client::{TxnId, draw_txn};
 use triumvir_wire::v1;
 
 use super::{Markers, template};
-use crate::branch::{Branch, Failed, Stage, Terms};
+use crate::branch::{Branch, Failed, Stage, Terms, hex};
 use crate::driver::{Cause, Server};
 use crate::{Error, Isolation};
 
@@ -37,6 +37,15 @@ impl Table {
             shared: Vec::new(),
             idle_max: None,
         }
+    }
+
+    /// Fills in the placeholder `{name}`.
+    pub(crate) fn with_name(&self, statement: &str) -> anyhow::Result<String> {
+        template::fill(
+            statement,
+            &self.name,
+            &[("name", &hex(self.name.as_bytes()))],
+        )
     }
 
     pub(super) async fn begin(

@@ -8,9 +8,21 @@ const TIME_SHIFT: u32 = 80;
 const VERSION_AND_VARIANT: u128 = (0xf << 76) | (0b11 << 62);
 const VERSION_8: u128 = (8 << 76) | (0b10 << 62);
 
-pub(crate) fn draw_key() -> TxnId {
+/// The key ends with a hash of the database's name. Any other database would call the transaction aborted.
+pub(crate) fn draw_key(database: &str) -> TxnId {
     let random = rand::random::<u128>() & ((1 << TIME_SHIFT) - 1) & !VERSION_AND_VARIANT;
-    TxnId::from_u128((u128::from(now_millis()) << TIME_SHIFT) | VERSION_8 | random)
+    let last = (random & !u128::from(u32::MAX)) | u128::from(hash(database));
+    TxnId::from_u128((u128::from(now_millis()) << TIME_SHIFT) | VERSION_8 | last)
+}
+
+pub(crate) fn is_key_of(key: TxnId, database: &str) -> bool {
+    key.as_u128() as u32 == hash(database)
+}
+
+/// FNV-1a, which is the same in all versions and processes.
+fn hash(name: &str) -> u32 {
+    let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    name.bytes().fold(0x811c_9dc5, step)
 }
 
 pub(crate) fn is_key(txn: TxnId) -> bool {
@@ -29,7 +41,8 @@ mod tests {
 
     #[test]
     fn a_key_has_the_time_and_is_no_id_of_the_cluster() {
-        let (before, key) = (now_millis(), draw_key());
+        let (before, key) = (now_millis(), draw_key("a"));
+        assert!(key.to_string().ends_with("e40c292c") && !is_key_of(key, "b"));
         assert!((before..=now_millis()).contains(&key.millis()));
         assert_eq!(&key.to_string()[14..15], "8");
         assert!(is_key(key) && !is_key(triumvir_client::draw_txn()));

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::key::{draw_key, is_key};
+pub(crate) use self::key::{draw_key, is_key, is_key_of};
 use self::outcome::Row;
 pub(crate) use self::outcome::unsettled;
 pub(crate) use self::role::Role;
@@ -91,7 +91,7 @@ impl Commits {
             let sql = &self.sql().markers;
             let name = self.markers.locate(sql).await.map_err(Error::Work)?;
             let table = Table::new(self.markers.clone(), sql.clone(), name);
-            let row = Row::new(draw_key(), false);
+            let row = Row::new(draw_key(&self.markers.database), false);
             table.rehearse(&row.values()).await.map(|()| table)
         };
         let error = match tried.await {
@@ -112,6 +112,13 @@ impl Commits {
         };
         let since = Instant::now();
         Ok(State::Lacks { why, since })
+    }
+
+    fn ready(&self) -> Option<Arc<Table>> {
+        match &*lock(&self.state) {
+            State::Ready(table) => Some(table.clone()),
+            _ => None,
+        }
     }
 
     /// The table for a writer's marker. Without one, this warns.
@@ -146,10 +153,7 @@ impl Commits {
 
     /// Deletes one batch of expired rows, if that is due.
     async fn sweep(&self) {
-        let table = match &*lock(&self.state) {
-            State::Ready(table) => table.clone(),
-            _ => return,
-        };
+        let Some(table) = self.ready() else { return };
         let reset = |written| (written >= SWEEP_AFTER).then_some(0);
         if self.written.fetch_update(Relaxed, Relaxed, reset).is_err() {
             return;

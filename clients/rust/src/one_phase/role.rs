@@ -6,8 +6,6 @@ use crate::branch::Branch;
 
 /// Work that has ended its transaction has no writes left, and must not pass for a reader.
 const HAS_GUARD: &str = "SELECT FROM pg_catalog.pg_cursors WHERE starts_with(name, 'triumvir_')";
-/// Such a transaction can be prepared, but cannot insert a marker.
-const IS_READ_ONLY: &str = "current_setting('transaction_read_only') = 'on'";
 
 pub(crate) struct Role {
     pub(crate) is_writer: bool,
@@ -19,15 +17,21 @@ impl Commits {
     /// It fails after any mistake of a reader's work, because the errors of a reader's commit come too late.
     pub(crate) async fn role(&self, branch: &mut Branch) -> Result<Role, Error> {
         let sql = self.sql();
-        let (Some(has_only_read), Some(has_standby)) = (&sql.has_only_read, &sql.has_standby)
+        let (Some(has_only_read), Some(has_standby), Some(may_insert)) =
+            (&sql.has_only_read, &sql.has_standby, &sql.may_insert)
         else {
             return Ok(Role {
                 is_writer: true,
                 can_commit: true,
             });
         };
+        let may_insert = match self.ready() {
+            Some(table) => table.with_name(may_insert).map_err(Error::Work)?,
+            // A writer finds out that there is no table, and warns.
+            None => "SELECT".to_owned(),
+        };
         let query = format!(
-            "SELECT concat(EXISTS ({HAS_GUARD}), EXISTS ({has_only_read}), EXISTS ({has_standby}) OR {IS_READ_ONLY})"
+            "SELECT concat(EXISTS ({HAS_GUARD}), EXISTS ({has_only_read}), EXISTS ({has_standby}) OR NOT EXISTS ({may_insert}))"
         );
         let answer = branch.query(&query).await?.unwrap_or_default();
         let &[b't', has_only_read, needs_cluster] = answer.as_bytes() else {

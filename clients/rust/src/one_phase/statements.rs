@@ -23,6 +23,7 @@ pub(super) struct Statements {
     pub(super) markers: v1::MarkerStatements,
     pub(super) has_only_read: Option<String>,
     pub(super) has_standby: Option<String>,
+    pub(super) may_insert: Option<String>,
     rolled_back: Vec<String>,
 }
 
@@ -63,6 +64,7 @@ mod tests {
             (state("40001"), true),
             (state("40003"), false),
             (state("57P01"), false),
+            (state("25P04"), false),
             ((Server::Postgres, Cause::Lost), false),
             (number(1213), true),
             (number(12130), false),

@@ -210,7 +210,9 @@ impl Attempt {
 
     /// Ends the `turn` of an attempt that has failed, and returns what the cluster should hear of it.
     pub(crate) fn blocked(&self, error: &Error, turn: Option<Turn>) -> Option<BlockedAttempt> {
-        self.was_blocked(error).then(|| BlockedAttempt {
+        // A turn would need the cluster, and one database sees its own deadlocks.
+        let is_alone = self.may_skip_cluster && lock(&self.used).entered.len() < 2;
+        (self.was_blocked(error) && !is_alone).then(|| BlockedAttempt {
             entered: lock(&self.used)
                 .entered
                 .iter()

@@ -107,16 +107,15 @@ impl Done {
             },
             _ => return Ok(None),
         };
-        let (key, mut route) = (draw_key(), lock(&attempt.route));
+        let name = |writer: &Writer| self.branches[writer.place].terms.name.clone();
+        let name = writer.as_ref().map(name);
+        let key = draw_key(name.as_deref().unwrap_or_default());
+        let mut route = lock(&attempt.route);
         // A `Tx` can outlive its work.
         if matches!(*route, Route::Cluster) {
             return Ok(None);
         }
-        let name = |writer: &Writer| self.branches[writer.place].terms.name.clone();
-        *route = Route::OnePhase {
-            key,
-            writer: writer.as_ref().map(name),
-        };
+        *route = Route::OnePhase { key, writer: name };
         Ok(Some(OnePhase { key, writer }))
     }
 
@@ -146,14 +145,10 @@ impl Done {
         let (cluster, key) = (&self.attempt.cluster, chosen.key);
         if let Some(writer) = chosen.writer {
             let branch = self.branches.remove(writer.place);
-            let name = branch.terms.name.clone();
             let committed = writer
                 .commits
                 .commit(&writer.table, branch, key, cluster.patience);
             if let Err(error) = committed.await {
-                if matches!(error, Error::Unknown { .. }) {
-                    cluster.remember_unsettled(key, name);
-                }
                 join_all(self.branches.into_iter().map(Branch::roll_back)).await;
                 return Err(error);
             }

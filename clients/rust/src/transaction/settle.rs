@@ -2,14 +2,14 @@
 
 use triumvir_client::{Applied, CommitError, TxnId};
 
-use crate::one_phase::{is_key, unsettled};
+use crate::one_phase::{is_key, is_key_of};
 use crate::{Database, Error, Triumvir};
 
 impl Triumvir {
     /// Aborts the transaction of an [`Error::Unknown`] unless it is committed, and returns whether it is committed.
     ///
-    /// After [a one-phase commit](crate::Builder::one_phase), this asks `database`, and must be called within an hour. **Pass
-    /// the database that the error's text names**, because any other would call the transaction aborted. For all other ids,
+    /// After [a one-phase commit](crate::Builder::one_phase), this asks `database`, and must be called within an hour. Any other
+    /// database than the one that the error's text names refuses the id. For all other ids,
     /// this asks the cluster, and does not use `database`. The client need not have the setting.
     ///
     /// # Errors
@@ -18,13 +18,14 @@ impl Triumvir {
     pub async fn settle<D>(&self, database: &Database<D>, txn: TxnId) -> Result<bool, Error> {
         let cluster = &self.cluster;
         if is_key(txn) {
-            return match cluster.database_of(txn) {
-                Some(own) if own != database.name => {
-                    let why = format!("{} cannot know it", database.name);
-                    Err(unsettled(&own, txn, &why))
-                }
-                _ => database.commits.settle(None, txn, cluster.patience).await,
-            };
+            if !is_key_of(txn, &database.name) {
+                let why = format!(
+                    "it is no one-phase commit of the database {}",
+                    database.name
+                );
+                return Err(Error::unknown(txn, why));
+            }
+            return database.commits.settle(None, txn, cluster.patience).await;
         }
         let client = cluster.client.with_timeout(cluster.patience);
         let report = client.decide(txn).await.map_err(|failure| {

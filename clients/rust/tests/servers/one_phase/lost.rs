@@ -123,15 +123,13 @@ async fn settle_later<L: Library>(is_committed: bool) -> Result<()> {
         "{text}"
     );
     assert_eq!((*txn, hooks.available_permits()), (key, 0));
-    let elsewhere = hasty.settle(&shop.orders, key).await.unwrap_err();
-    assert!(
-        elsewhere.to_string().contains("database stock"),
-        "{elsewhere}"
-    );
     let (other, stock) = (
         without_cluster().build()?,
         Database::new("stock", shop.pools[1].clone()),
     );
+    let elsewhere = other.settle(&shop.orders, key).await.unwrap_err();
+    let refusal = "no one-phase commit of the database orders";
+    assert!(elsewhere.to_string().contains(refusal), "{elsewhere}");
     for _ in 0..2 {
         assert_eq!(other.settle(&stock, key).await?, is_committed);
     }

@@ -28,10 +28,10 @@ pub(crate) fn without_cluster() -> Builder {
         .credentials(Credentials::default())
 }
 
-/// A key whose time is so many minutes ago.
+/// A key of the database `stock` whose time is so many minutes ago.
 fn key_of_age(minutes: u128) -> Result<TxnId> {
     let millis = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() - minutes * 60_000;
-    let random = u128::from(rand::random::<u64>() >> 2);
+    let random = (u128::from(rand::random::<u32>() >> 2) << 32) | 0xc20c_8395;
     Ok(TxnId::from_u128(
         (millis << 80) | (8 << 76) | (2 << 62) | random,
     ))

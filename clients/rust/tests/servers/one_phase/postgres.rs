@@ -68,12 +68,13 @@ async fn reading_needs_neither_the_cluster_nor_the_table() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_serializable_reader_and_a_read_only_writer_need_the_cluster() -> Result<()> {
+async fn a_serializable_reader_and_a_writer_that_cannot_insert_need_the_cluster() -> Result<()> {
     let shop = Shop::<PgPool>::online().await?;
     let strict = shop.orders.isolation(Isolation::Serializable);
     for (place, sql) in [
         (&strict, "select 1"),
         (&shop.stock, "set transaction read only"),
+        (&shop.stock, "set local role narrow"),
     ] {
         let ended = shop.triumvir.transact(async |tx| {
             shop.take(&tx).await?;
@@ -81,7 +82,7 @@ async fn a_serializable_reader_and_a_read_only_writer_need_the_cluster() -> Resu
         });
         shop.check_cluster(ended.await?).await?;
     }
-    assert_eq!(shop.counters().await?, [0, 2]);
+    assert_eq!(shop.counters().await?, [0, 3]);
     Ok(())
 }
 

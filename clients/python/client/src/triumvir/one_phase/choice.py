@@ -10,9 +10,6 @@ from ..transactions.branches import Branches
 from .candidate import Candidate
 from .commit import Commit
 
-# At SERIALIZABLE, or with foreign tables, such a transaction counts as a writer. But it could not insert its marker.
-IS_READ_ONLY = "SELECT 'yes'::text WHERE current_setting('transaction_read_only')::bool"
-
 
 def choose(transaction: Branches, candidates: Sequence[Candidate]) -> Steps[Commit | None]:
     """For a sealed transaction. After `None`, it can be prepared."""
@@ -54,15 +51,17 @@ def is_known_writer(branch: Candidate) -> bool:
 
 
 def can_commit(writer: Candidate) -> Steps[bool]:
-    if not is_known_writer(writer):
-        with writer.ending():
-            if (yield from writer.ask(IS_READ_ONLY)):
-                return False
     if not writer.table_name:
         writer.table.warn()
         return False
-    hides_warnings = writer.kind == "postgres" and not notices.are_shown(writer.driver_connection())
-    return not (hides_warnings and (yield from holds(writer, "has_standby")))
+    if writer.kind != "postgres":
+        return True
+    # A read-only transaction at SERIALIZABLE counts as a writer. It can be prepared, but cannot have a marker.
+    if writer.terms.has_set or not is_known_writer(writer):
+        with writer.ending():
+            if not (yield from writer.ask(writer.table.may_insert(writer.table_name))):
+                return False
+    return notices.are_shown(writer.driver_connection()) or not (yield from holds(writer, "has_standby"))
 
 
 def holds(branch: Candidate, statement: str) -> Steps[bool]:

@@ -91,6 +91,10 @@ class CommitTable(Table):
         self._markers += 1
         return filled(self.sql[self.kind]["insert"], table, {**values_for(key), "refused": 0})
 
+    def may_insert(self, table: str) -> str:
+        """The query that returns a row if a transaction in PostgreSQL can insert its marker."""
+        return filled(self.sql["postgres"]["may_insert"], table, {"name": table.encode().hex()})
+
     def has_rolled_back(self, error: Exception) -> bool:
         """Whether this answer to the marker or to the COMMIT proves that nothing is committed."""
         if has_code(error, *NO_TABLE, *NOT_NULL, *DENIED):

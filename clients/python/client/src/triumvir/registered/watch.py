@@ -184,6 +184,7 @@ class Watch:
         self.savepoints.note_statement()
         self.has_changed_session |= statement.changes_session
         held.terms.has_written |= statement.changes_rows
+        held.terms.has_set |= statement.changes_session or statement.may_set_locally
         if held.kind != "postgres":
             return
         self.check_in_transaction()

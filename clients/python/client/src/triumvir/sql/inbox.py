@@ -241,8 +241,11 @@ class MysqlInbox(Inbox):
                 # It is inserted just before XA PREPARE.
                 holder = yield from self.branch.ask(f"SELECT txn FROM {marker}")
             except Exception as error:
+                if self.branch.terms.state.one_phase and has_code(error, NO_TABLE):
+                    # A database that has only had one-phase commits may lack that table.
+                    holder = None
                 # Without the right to read it, every holder counts as prepared.
-                if not has_code(error, DENIED):
+                elif not has_code(error, DENIED):
                     raise
         yield from self.end()
         yield from self.start()

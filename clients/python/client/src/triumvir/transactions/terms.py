@@ -62,6 +62,8 @@ class Terms:
         """Whether the commit request follows the PREPARE at once."""
         self.has_written = False
         """Whether the branch is known to have written. That saves a one-phase commit a query."""
+        self.has_set = False
+        """Whether a statement may have changed its role or its access mode."""
         self._added = savepoint and self._additions()
 
     def check_place(self) -> None:

@@ -94,6 +94,9 @@ class Turns:
         has_waited = is_blocked(error) and not has_any([*causes(error)], state.retry.refused_locks)
         if not (self._may_wait and (has_waited or state.retry.lacks_connection)):
             return
+        if state.one_phase and len(state.databases.entered) < 2:
+            # A turn would need the cluster, and cannot help work in one database.
+            return
         last = [state.retry.waited_at] if state.retry.waited_at else []
         entered = [name for name in [*state.databases.entered] if name not in last] + last
         self._was_blocked, self._report = True, {"entered": entered, "in_turn": self._is_granted}
