@@ -78,6 +78,7 @@ type Client struct {
 	onePhase      bool
 	commits       map[string]*branch.Commits // for each of drivers, unless it is a test's
 	databases     sync.Map                   // those that were up at the last question
+	offers        branch.Offers
 	holders       pools.Holders
 	aborts        abortCounts
 }
@@ -100,7 +101,7 @@ func New(config Config) (c *Client, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c.commits = c.commitTables()
+	c.commits, c.offers.Ask = c.commitTables(), c.askForOffer
 	c.onePhase = config.OnePhase && c.fake == nil && len(c.commits) == len(c.drivers)
 	if found, ok := ledger.Servers.Load(c.link.Addresses()); ok && c.fake == nil {
 		c.testLedger = found.(*ledger.Ledger)

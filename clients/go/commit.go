@@ -74,11 +74,27 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	if err := t.tellSagas(ctx); err != nil {
 		return t.againstRivals(err)
 	}
-	if err := t.prepare(ctx); err != nil {
+	voters, err := t.vote(ctx)
+	if err != nil {
 		return err
 	}
+	if voters != nil {
+		end = unknown // in case the driver panics
+		if end, err = t.carry(ctx, voters); end != committing {
+			needsAbort = false
+			return err
+		}
+	}
+	end = aborted
+	results, end, needsAbort, err = t.commitInCluster(ctx)
+	return err
+}
+
+// commitInCluster lets the adapters commit. It also reports whether they may have to be told of a failure.
+func (t *Transaction) commitInCluster(ctx context.Context) (results json.RawMessage, end phase, needsAbort bool, err error) {
 	maps.DeleteFunc(t.parts, func(name string, _ fields) bool { return t.isSavepointAt(name) })
 	defer t.openSpares(ctx)()
+	end, needsAbort = aborted, true
 	results, err = t.client.commit(ctx, t)
 	if doubt := as[*UnknownError](err); doubt != nil && doubt.Answer == nil {
 		needsAbort = false // A cluster that does not answer would not hear it.
@@ -94,7 +110,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	case errors.Is(err, ErrConflict):
 		needsAbort = false // The cluster has told the databases.
 	}
-	return t.unlessTooSlow(t.againstRivals(err))
+	return results, end, needsAbort, t.unlessTooSlow(t.againstRivals(err))
 }
 
 // againstRivals makes an abort on request transient if another delivery of the message, or another start of the saga,

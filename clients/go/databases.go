@@ -194,16 +194,7 @@ func (t *Transaction) addBranches() {
 // prepare prepares the branches in the registered databases, in parallel.
 func (t *Transaction) prepare(ctx context.Context) error {
 	names := slices.Sorted(maps.Keys(t.branches))
-	failures := make([]error, len(names))
-	var others sync.WaitGroup
-	for i, name := range names {
-		if prepare := func() { failures[i] = t.branches[name].Prepare(Independent(ctx)) }; i < len(names)-1 {
-			tasks.Spawn(&others, prepare)
-		} else {
-			prepare()
-		}
-	}
-	others.Wait()
+	failures := tasks.AtOnce(len(names), func(i int) error { return t.branches[names[i]].Prepare(Independent(ctx)) })
 	return cmp.Or(cmp.Or(failures...), ctx.Err())
 }
 

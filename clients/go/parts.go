@@ -97,13 +97,15 @@ func (t *Transaction) preparedParts() (names []string) {
 	return set(names)
 }
 
-// document is the body of the commit request.
-func (t *Transaction) document() []byte {
+// document is the body of the commit request. With an empty wait, the answer comes when the commit is applied.
+func (t *Transaction) document(wait string) []byte {
 	body := struct {
 		Parts        []fields `json:"parts"`
 		FirstAttempt string   `json:"first_attempt"`
 		Step         *report  `json:"step,omitempty"`
-	}{Parts: []fields{}, FirstAttempt: t.firstAttempt}
+		Wait         string   `json:"wait,omitempty"`
+		votes
+	}{Parts: []fields{}, FirstAttempt: t.firstAttempt, Wait: wait, votes: t.votes}
 	for _, name := range slices.Sorted(maps.Keys(t.parts)) {
 		part := maps.Clone(t.parts[name])
 		part["at"] = jsontext.Must(name)

@@ -80,20 +80,44 @@ type described struct {
 	at time.Time
 }
 
+// An offering is what the cluster says about a participant.
+type offering struct {
+	branch.Database
+	Carried    *branch.Offer
+	NotCarried string `json:"not_carried"`
+}
+
+// askForOffer keeps the description of the database, which knows the connections that are checked.
+func (c *Client) askForOffer(participant string) {
+	var all []*offering
+	if c.link.Inquire(&all, participant) == nil && len(all) == 1 && all[0] != nil {
+		c.offers.Hear(participant, all[0].Carried, all[0].NotCarried)
+	}
+}
+
 type describer struct{ *Client }
 
 func (c describer) Describe(ctx context.Context, participant string) (*branch.Database, error) {
-	var all []*branch.Database
+	var all []*offering
 	if _, err := c.link.Begin(ctx, &all, participant); err != nil {
 		return nil, public(err)
 	}
 	for _, known := range all {
 		if known != nil && (known.Kind == "postgres" || known.Kind == "mariadb") {
-			c.databases.Store(participant, described{known, time.Now()})
-			return known, nil
+			c.offers.Hear(participant, known.Carried, known.NotCarried)
+			c.databases.Store(participant, described{&known.Database, time.Now()})
+			return &known.Database, nil
 		}
 	}
 	return nil, refusedf("%s cannot use your own transaction: use Add", participant)
+}
+
+// request returns the commit request of a sealed transaction.
+func (t *Transaction) request(wait string) *cluster.Exchange {
+	return &cluster.Exchange{
+		Call: cluster.CallCommit, Path: "/v1/transactions/" + t.id + "/commit", Txn: t.id, Body: t.document(wait),
+		Patience: t.client.link.Patience, HoldsLocks: t.votes.Carried != nil || len(t.preparedParts()) > 0, InDoubt: t.votes.isInDoubt,
+	}
 }
 
 // commit commits all parts of a sealed transaction, or none. It returns their results.
@@ -101,11 +125,14 @@ func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, e
 	if len(t.parts) == 0 && t.attempt == nil && !t.isBound {
 		return nil, nil
 	}
-	e := &cluster.Exchange{
-		Call: cluster.CallCommit, Path: "/v1/transactions/" + t.id + "/commit", Txn: t.id, Body: t.document(),
-		Patience: c.link.Patience, HoldsLocks: len(t.preparedParts()) > 0,
-	}
+	e := t.request("")
 	a, err := publicly(c.link.Send(ctx, e))
+	if err == nil && a.Reason == released.UnknownField && a.Field == "not_carried" {
+		// During an upgrade, one replica may know that field, and the next one may not.
+		t.votes.NotCarried, t.votes.isInDoubt = "", e.InDoubt
+		e = t.request("")
+		a, err = publicly(c.link.Send(ctx, e))
+	}
 	if err == nil && a.Code == cluster.CodeDown {
 		c.databases.Clear()
 		outcome := Aborted

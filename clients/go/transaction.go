@@ -54,6 +54,7 @@ type Transaction struct {
 	// Only the goroutine that commits uses these.
 	isBound    bool // whether a saga waits for its outcome, so that it needs a commit request even without parts
 	mayBeBound bool // whether a saga may wait for its outcome
+	votes      votes
 
 	mu          sync.Mutex
 	phase       phase

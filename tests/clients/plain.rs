@@ -105,6 +105,8 @@ async fn python() -> anyhow::Result<()> {
 async fn go() -> anyhow::Result<()> {
     let machine = Machine::with(&[
         "clients/answers.json",
+        "clients/carried.json",
+        "clients/one-phase.json",
         "clients/statements.json",
         "clients/workers.json",
         "clients/go",

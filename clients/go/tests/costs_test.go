@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -81,7 +82,10 @@ func connectorTo(database string) driver.Connector {
 	return must(plain.Driver().(driver.DriverContext).OpenConnector(dsn(database)))
 }
 
-func newTill(t *testing.T) *till {
+// newTill returns one whose votes are not carried, because only the commit through the adapters needs spare connections.
+func newTill(t *testing.T) *till { return tillBehind(t, passage.withoutOffers) }
+
+func tillBehind(t *testing.T, forward func(passage) (int, string)) *till {
 	c := &till{t: t, recorder: recorder{Connector: connectorTo("orders")}}
 	c.pool = sql.OpenDB(c)
 	db := triumvir.Wrap(c.pool)
@@ -91,7 +95,7 @@ func newTill(t *testing.T) *till {
 		if p.call == "commit" {
 			(*hold.Load())()
 		}
-		return p.forward()
+		return forward(p)
 	})
 	c.transact = func(onItsWay func()) error {
 		hold.Store(&onItsWay)
@@ -114,7 +118,24 @@ func isMariaDB() bool {
 	return isMySQL && hasRow("orders", "select 1 from dual where version() like '%MariaDB%'")
 }
 
-var inMariaDB = []string{"SET", "XA START", "insert", "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"}
+const (
+	startsInMariaDB   = "BEGIN NOT ATOMIC SET; XA START; END" // on a connection that is checked
+	preparesInMariaDB = "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"
+)
+
+func TestTheRoundTripsOfACarriedCommit(t *testing.T) {
+	onlyWithCarriedVotes(t)
+	want := either(
+		[]string{"BEGIN; DECLARE; SELECT", "insert", "CLOSE; SAVEPOINT; INSERT; PREPARE; SELECT", "INSERT", "COMMIT"},
+		[]string{startsInMariaDB, "insert", "BEGIN NOT ATOMIC SET; INSERT; SET; XA END; XA PREPARE; SET; END", "BEGIN NOT ATOMIC SET; XA COMMIT; END"})
+	var requests atomic.Int32
+	c := tillBehind(t, func(p passage) (int, string) { requests.Add(1); return p.forward() })
+	// Some transactions also have a check, and an adapter may take one over.
+	until(t, "a commit sends no more than that, and one request", func() bool {
+		sent := c.commit(func() {})
+		return requests.Swap(0) == 1 && slices.Equal(sent, want)
+	})
+}
 
 func TestTheRoundTripsOfACommit(t *testing.T) {
 	want := either(
@@ -122,7 +143,7 @@ func TestTheRoundTripsOfACommit(t *testing.T) {
 		[]string{"SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"})
 	if isMariaDB() {
 		// The next connection is opened and checked before the commit request is answered.
-		want = append(inMariaDB, "connect", "SELECT")
+		want = []string{startsInMariaDB, "insert", preparesInMariaDB, "connect", "SELECT"}
 	}
 	c := newTill(t)
 	isIdle := func() { until(t, "the pool has a connection", func() bool { return c.pool.Stats().Idle == 1 }) }
@@ -135,7 +156,7 @@ func TestASpareConnectionThatIsOfNoUse(t *testing.T) {
 	if !isMariaDB() {
 		t.Skip("only MariaDB needs new connections")
 	}
-	nothing, want := func() {}, append([]string{"connect"}, inMariaDB...)
+	nothing, want := func() {}, []string{"connect", "SET", "XA START", "insert", preparesInMariaDB}
 	t.Run("the pool keeps none", func(t *testing.T) {
 		c := newTill(t)
 		c.pool.SetMaxIdleConns(0)

@@ -58,6 +58,9 @@ func TestMain(m *testing.M) {
 	for _, s := range stacks {
 		s.connect("")
 	}
+	if canCarry() {
+		awaitOffers()
+	}
 	tuning.PoolTimeout = patientPools
 	m.Run()
 	workers.Wait()

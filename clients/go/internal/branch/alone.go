@@ -64,15 +64,7 @@ func (m *mysql) beginAlone(ctx context.Context, setTimeout string) error {
 	if m.hasOwnTimeout {
 		return m.start(ctx, m.Isolation)
 	}
-	if m.server == "mariadb" && m.Isolation == "" {
-		m.startFailure = m.exec(ctx, compound(setTimeout, m.xa("START")))
-		m.hasStarted = m.startFailure == nil
-		return m.startFailure
-	}
-	if err := m.exec(ctx, setTimeout); err != nil {
-		return err
-	}
-	return m.start(ctx, m.Isolation)
+	return m.startAfter(ctx, setTimeout)
 }
 
 // findOwnTimeout asks each connection once whether it has its own lock timeout, if the first one had. To set the

@@ -80,6 +80,7 @@ type Branch struct {
 	wasReadOnly    atomic.Bool
 	isChanged      bool // whether the application has changed a setting of the session
 	hasEnded       bool // see FoundEnded
+	hasVoted       bool // whether the work is prepared, and the connection is kept for its commit
 	mistake        atomic.Pointer[error]
 	wasInterrupted atomic.Bool // whether the end of a context has made a call fail
 	isPostgres     atomic.Bool // whether a statement has failed with an SQLSTATE
@@ -166,6 +167,11 @@ func (b *Branch) explainEnd(err error) error {
 // Close rolls back unless the work is prepared, and never touches the connection again.
 func (b *Branch) Close(ctx context.Context) {
 	if b.conn == nil {
+		return
+	}
+	if b.hasVoted {
+		// MariaDB lets the adapter end the work only after its session has ended.
+		b.release(b.Kind == "postgres")
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanUp)

@@ -56,13 +56,18 @@ func (m *mysql) begin(ctx context.Context) error {
 	if m.commits != nil {
 		return m.beginAlone(ctx, mysqlRemember+timeout)
 	}
+	if m.server = m.Database.serverOf(m.key); m.server != "" {
+		return m.startAfter(ctx, mysqlRemember+timeout)
+	}
 	if m.Database.isUsual.Load() && !m.Database.isChecked(m.key) {
-		// Each branch in MariaDB has a new connection, so its check shares this round trip. The server refuses the 2.
+		// Unless votes are carried, each branch in MariaDB has a new connection. So its check shares this round trip.
+		// The server refuses the 2.
 		const ifUsual = ", sql_warnings = IF(%s = 'mariadb' AND @@autocommit AND CAST((%s) AS BINARY) = x'%x', @@sql_warnings, 2)"
 		identity := m.Database.Identity
 		err := m.exec(ctx, mysqlRemember+timeout+fmt.Sprintf(ifUsual, mysqlServer, identity.Query, identity.Value))
 		if err == nil {
 			m.server = "mariadb"
+			m.Database.checked.store(m.key, m.server)
 			return m.start(ctx, m.Isolation)
 		} else if mysqlNumber(err) == 0 && sqlState(err) == "" {
 			return err
@@ -135,6 +140,19 @@ func (m *mysql) start(ctx context.Context, isolation string) error {
 	m.startFailure = m.exec(ctx, append(statements, m.xa("START"))...)
 	m.hasStarted = m.startFailure == nil
 	return m.startFailure
+}
+
+// startAfter sets the lock timeout and starts, in one round trip if the server allows that.
+func (m *mysql) startAfter(ctx context.Context, setTimeout string) error {
+	if m.server == "mariadb" && m.Isolation == "" {
+		m.startFailure = m.exec(ctx, compound(setTimeout, m.xa("START")))
+		m.hasStarted = m.startFailure == nil
+		return m.startFailure
+	}
+	if err := m.exec(ctx, setTimeout); err != nil {
+		return err
+	}
+	return m.start(ctx, m.Isolation)
 }
 
 func (m *mysql) prepare(ctx context.Context) error {

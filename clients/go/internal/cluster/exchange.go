@@ -24,6 +24,8 @@ const (
 	CodeDown = "TV0057"
 	// The code of a request that a replica does not understand.
 	CodeMalformed = "TV0012"
+	// The code of a heuristic outcome.
+	CodeEndedOtherwise = "TV0047"
 	// The code of a caller whose token has expired, who is revoked, or who lacks a permission.
 	CodeDenied = "TV0053"
 )

@@ -105,8 +105,21 @@ func Naming(participants []string) jsontext.Fields {
 
 // Begin returns a new id. It decodes what the cluster says about the participants, unless into is nil.
 func (l *Link) Begin(ctx context.Context, into any, participants ...string) (id string, err error) {
-	body, patience := jsontext.Must(Naming(participants)), min(l.Patience, beginPatience)
-	a, err := l.Send(ctx, &Exchange{Call: CallBegin, Path: "/v1/transactions", Body: body, Patience: patience})
+	return l.begin(ctx, min(l.Patience, beginPatience), into, participants)
+}
+
+// Inquire is Begin for the background. It gives up after the first failure, and logs nothing.
+func (l *Link) Inquire(into any, participants ...string) error {
+	_, err := l.begin(context.Background(), 0, into, participants)
+	return err
+}
+
+func (l *Link) begin(ctx context.Context, patience time.Duration, into any, participants []string) (id string, err error) {
+	path := "/v1/transactions"
+	if into != nil {
+		path += "?carries=true"
+	}
+	a, err := l.Send(ctx, &Exchange{Call: CallBegin, Path: path, Body: jsontext.Must(Naming(participants)), Patience: patience})
 	switch {
 	case err != nil:
 		return "", err

@@ -31,6 +31,21 @@ func Spawn(group *sync.WaitGroup, f func()) {
 	}()
 }
 
+// AtOnce calls f with each number below count, in parallel, and returns the results. The last call needs no goroutine.
+func AtOnce(count int, f func(int) error) []error {
+	results := make([]error, count)
+	var others sync.WaitGroup
+	for i := range count {
+		if i < count-1 {
+			Spawn(&others, func() { results[i] = f(i) })
+		} else {
+			results[i] = f(i)
+		}
+	}
+	others.Wait()
+	return results
+}
+
 // A Backoff is a pause that doubles, by default up to a second.
 type Backoff struct{ last, Most time.Duration }
 

@@ -1,0 +1,164 @@
+package triumvir
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"triumvir.dev/triumvir/internal/branch"
+	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/tasks"
+)
+
+// The steps are in docs/internals/carried-votes.md.
+
+const (
+	votersMax = 3
+	// The connections wait so long for the record, for the acceptance, and for the commits. Then the adapters commit.
+	stepMax = time.Second
+	// A transaction that is known to be committed waits so long until the adapters have applied the rest.
+	applyMax = 2 * time.Second
+)
+
+// votes has what the commit requests of a transaction say about its votes.
+type votes struct {
+	Carried    *carriedVotes `json:"carried,omitempty"`
+	NotCarried string        `json:"not_carried,omitempty"`
+
+	isInDoubt bool // whether the request for the record may have arrived
+}
+
+type carriedVotes struct {
+	Voters string `json:"voters"`
+	Proved bool   `json:"proved"`
+}
+
+// vote prepares the branches in the registered databases. It returns them if their votes are proved, and they then
+// still have their connections.
+func (t *Transaction) vote(ctx context.Context) ([]branch.Voter, error) {
+	voters, why, err := t.findVoters(branch.Independent(ctx))
+	if err != nil {
+		return nil, err
+	}
+	if voters == nil {
+		if t.client.offers.IsHeard() {
+			t.votes.NotCarried = why
+		}
+		return nil, t.prepare(ctx)
+	}
+	digits := make([]string, 0, votersMax)
+	for _, voter := range voters {
+		digits, t.parts[voter.Participant] = append(digits, voter.Offer.Voter), preparedFields
+	}
+	slices.Sort(digits)
+	all, independent := strings.Join(digits, ""), branch.Independent(ctx)
+	failures := tasks.AtOnce(len(voters), func(i int) error { return voters[i].Vote(independent, all) })
+	if err := cmp.Or(cmp.Or(failures...), ctx.Err()); err != nil {
+		return nil, err
+	}
+	for _, voter := range voters {
+		if voter.Unproved != "" {
+			t.votes.NotCarried = voter.Participant + ": " + voter.Unproved
+		}
+	}
+	if t.votes.Carried = (&carriedVotes{all, t.votes.NotCarried == ""}); !t.votes.Carried.Proved {
+		t.closeBranches(ctx)
+		return nil, nil
+	}
+	return voters, nil
+}
+
+// findVoters returns all branches in the order of their names, or else why their votes cannot be carried. That is
+// empty if no word is needed.
+func (t *Transaction) findVoters(ctx context.Context) (voters []branch.Voter, why string, err error) {
+	switch {
+	case len(t.prepared) == 0:
+		return nil, "", nil
+	case t.attempt != nil:
+		return nil, "the transaction is a step of a saga", nil
+	case len(t.prepared) > len(t.branches):
+		return nil, "the transaction has a block of At, which prepares its work by itself", nil
+	case len(t.parts) > len(t.branches) || len(t.starts)+len(t.signals) > 0:
+		return nil, "the transaction has a part, or starts or signals a saga", nil
+	case len(t.branches) > votersMax:
+		return nil, "the transaction has more than 3 databases", nil
+	case !t.isPrompt:
+		return nil, "an earlier attempt may have been too slow", nil
+	}
+	voters = make([]branch.Voter, 0, len(t.branches))
+	for name, shared := range t.branches {
+		if shared.Fake != nil {
+			return nil, "", nil
+		}
+		// Each database is looked up, so that all offers are renewed together.
+		if offer, lack := t.client.offers.Get(name); offer != nil && shared.CanVote() {
+			voters = append(voters, branch.Voter{Shared: shared, Offer: offer, Offers: &t.client.offers})
+		} else if lack != "" {
+			why = name + ": " + lack
+		}
+	}
+	if len(voters) < len(t.branches) {
+		return nil, why, nil
+	}
+	slices.SortFunc(voters, func(a, b branch.Voter) int { return strings.Compare(a.Participant, b.Participant) })
+	for i := range voters {
+		if lack, err := voters[i].Lack(ctx); lack != "" || err != nil {
+			return nil, voters[i].Participant + ": " + lack, err
+		}
+	}
+	return voters, "", nil
+}
+
+// carry commits the branches whose votes are proved, and lets their connections go. Unless a branch is committed, it
+// returns the phase committing, and the commit request must follow.
+func (t *Transaction) carry(ctx context.Context, voters []branch.Voter) (phase, error) {
+	count := 0
+	if t.record(ctx) {
+		count = commitHere(context.WithoutCancel(branch.Independent(ctx)), voters)
+	}
+	if count == len(voters) {
+		return committed, nil
+	}
+	if t.closeBranches(ctx); count == 0 {
+		return committing, nil
+	}
+	// The transaction is committed, whether or not the cluster answers.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), applyMax)
+	defer cancel()
+	if a, err := t.client.link.Send(ctx, t.request("")); err == nil && a.Code == cluster.CodeEndedOtherwise {
+		return unknown, &UnknownError{ID: t.id, Answer: a.Body, ClusterReason: a.Reason, message: a.Explain()}
+	}
+	return committed, nil
+}
+
+// record reports whether the cluster lets this process commit.
+func (t *Transaction) record(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, stepMax)
+	defer cancel()
+	e := t.request("recorded")
+	a, err := t.client.link.Send(ctx, e)
+	hasSucceeded := err == nil && a.Status < 300
+	t.votes.isInDoubt = e.InDoubt || hasSucceeded
+	return hasSucceeded && string(a.Outcome) == `"recorded"`
+}
+
+// commitHere returns how many branches it has committed for certain.
+func commitHere(ctx context.Context, voters []branch.Voter) (count int) {
+	if first := slices.IndexFunc(voters, func(v branch.Voter) bool { return v.Offer.Accept != "" }); first >= 0 {
+		limited, cancel := context.WithTimeout(ctx, stepMax)
+		defer cancel()
+		if !voters[first].Accept(limited) {
+			return 0
+		}
+	}
+	limited, cancel := context.WithTimeout(ctx, stepMax)
+	defer cancel()
+	for _, err := range tasks.AtOnce(len(voters), func(i int) error { return voters[i].Commit(limited) }) {
+		if err == nil {
+			count++
+		}
+	}
+	return count
+}
