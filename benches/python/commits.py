@@ -137,6 +137,7 @@ def main() -> None:
     mode.add_argument("--round-trip", type=float, nargs="+", metavar="MILLIS", help="between any two hosts")
     parser.add_argument("--clients", type=int, nargs="+", default=[1, 16, 64])
     parser.add_argument("--on-one-row", type=int, nargs="*", default=[16], metavar="CLIENTS")
+    parser.add_argument("--rust", type=os.path.abspath, metavar="PROGRAM", help="benches/rust/commits.rs, not Go")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=2, help="of each run")
     mysql = ROOT / "target/conda/mysql-server-8.4/bin"
@@ -156,7 +157,7 @@ def main() -> None:
         servers = [start_server(lab, f"databases-{name}", args) for name in DATABASES]
         relays = [Relay(lab, server.port) for server in servers if args.count]
         ports = [relay.port for relay in relays] or [server.port for server in servers]
-        systems = [System(lab, servers, ports, str(number), one) for number, one in enumerate(args.binaries)]
+        systems = [System(lab, servers, ports, str(at), one, args.rust) for at, one in enumerate(args.binaries)]
         systems.append(System(lab, servers, ports, "bare", None))
         if args.count:
             count(systems, servers, relays, args)

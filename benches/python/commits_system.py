@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections import Counter
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from commits_servers import Server
@@ -67,7 +68,9 @@ def create_items(server: Server, database: str) -> None:
 class System(Application):
     """The application with a database in each server, and with the cluster of `binary` unless that is None."""
 
-    def __init__(self, lab: Lab, servers: list[Server], ports: list[int], name: str, binary: Path | None) -> None:
+    def __init__(
+        self, lab: Lab, servers: list[Server], ports: list[int], name: str, binary: Path | None, rust: str | None = None
+    ) -> None:
         self.databases = {f"{one}{name}": server for one, server in zip(DATABASES, servers)}
         urls, arguments = {}, ["cluster" if binary else "bare", servers[0].driver]
         for (database, server), port in zip(self.databases.items(), ports):
@@ -75,8 +78,13 @@ class System(Application):
             urls[database], dsn = server.addresses(database, port)
             arguments += [database, dsn]
         self.replicas = Replicas(lab, f"replicas-{name}", binary, urls) if binary else None
-        command = [str(lab.directory / "application"), *arguments]
-        super().__init__(lab, name, str(binary or name), command, self.replicas.http if self.replicas else [])
+        command, addresses = [str(lab.directory / "application"), *arguments], []
+        if self.replicas:
+            self.replicas.wait_offers()
+            addresses = self.replicas.grpc if rust else self.replicas.http
+        if rust:
+            command = [rust, "deadpool" if servers[0].driver == "pgx" else "mysql", *chain(*urls.items())]
+        super().__init__(lab, name, str(binary or name), command, addresses)
 
     def check(self) -> None:
         for database, server in self.databases.items():

@@ -16,7 +16,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
-from urllib.request import ProxyHandler, build_opener
+from urllib.request import ProxyHandler, Request, build_opener
 
 PATIENCE = 120
 HOST = "127.0.0.1"
@@ -199,6 +199,18 @@ class Replicas:
             return len(leaders) == 1 and 0 not in leaders and working == sum(self.held()) == len(self.urls)
 
         wait_until("the cluster", is_ready)
+
+    def wait_offers(self) -> None:
+        """Waits until each replica lets applications carry their votes, or has a reason against that which lasts."""
+
+        def is_settled(address: str) -> bool:
+            url, body = f"http://{address}/v1/transactions?carries=true", json.dumps({"participants": list(self.urls)})
+            request = Request(url, body.encode(), {"content-type": "application/json"})
+            with HTTP.open(request, timeout=PATIENCE) as answer:
+                reasons = [one.get("not_carried", "") for one in json.load(answer)["participants"]]
+            return not any(word in why for why in reasons for word in ("start", "not connected"))
+
+        wait_until("the offers", lambda: all(is_settled(address) for address in self.http))
 
 
 @contextmanager

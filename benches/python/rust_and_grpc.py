@@ -1,6 +1,6 @@
 """Measures the package for Rust, and the adapter of gRPC services.
 
-    cargo build --release --manifest-path clients/rust/Cargo.toml --example commits -F deadpool-postgres,sqlx-postgres
+    cargo build --release --manifest-path clients/rust/Cargo.toml --example commits --all-features
     python benches/python/rust_and_grpc.py languages|service|kills BINARY
 
 languages  Rust beside Go. They take turns on the same cluster and the same two PostgreSQL servers. By default, sqlx
@@ -42,6 +42,7 @@ class Shop:
         self.urls = {name: server.addresses(name, server.port)[0] for name, server in self.servers.items()}
         self.arguments = list(chain(*self.urls.items()))
         self.replicas = Replicas(lab, "replicas", binary, self.urls)
+        self.replicas.wait_offers()
 
     def at_both(self, query: str) -> list[list[int]]:
         return [server.sql(name, query) for name, server in self.servers.items()]

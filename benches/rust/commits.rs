@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use deadpool_postgres::tokio_postgres::NoTls;
 use deadpool_postgres::{Manager, Pool};
+use sqlx::mysql::{MySqlPool, MySqlPoolOptions};
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use tokio::task::JoinSet;
 use triumvir::{Database, Triumvir, Tx, request};
@@ -20,6 +21,7 @@ const CLIENTS_MAX: u16 = 1024;
 enum Order {
     Sqlx([Database<PgPool>; 2]),
     Deadpool([Database<Pool>; 2]),
+    MySql([Database<MySqlPool>; 2]),
     Call(String),
 }
 
@@ -45,6 +47,12 @@ impl Shop {
                     // sqlx and Go's pgx keep their prepared statements, too.
                     let work = client.prepare_cached(WORK).await?;
                     client.execute(&work, &[&row]).await?;
+                }
+            }
+            Order::MySql(databases) => {
+                for database in databases {
+                    let work = sqlx::query("update items set n = n + 1 where id = ?").bind(row);
+                    work.execute(&mut *tx.at(database).await?).await?;
                 }
             }
             Order::Call(service) => tx.add(service, request(serde_json::json!({"row": row})))?,
@@ -86,6 +94,11 @@ fn with_sqlx(name: &str, url: &str, pings: bool) -> anyhow::Result<Database<PgPo
     Ok(Database::new(name, pool))
 }
 
+fn with_mysql(name: &str, url: &str) -> anyhow::Result<Database<MySqlPool>> {
+    let options = MySqlPoolOptions::new().max_connections(CLIENTS_MAX.into());
+    Ok(Database::new(name, options.connect_lazy(url)?))
+}
+
 fn with_deadpool(name: &str, url: &str) -> anyhow::Result<Database<Pool>> {
     let pool = Pool::builder(Manager::new(url.parse()?, NoTls)).max_size(CLIENTS_MAX.into());
     Ok(Database::new(name, pool.build()?))
@@ -102,10 +115,13 @@ async fn main() -> anyhow::Result<()> {
         ["deadpool", a, a_url, b, b_url] => {
             Order::Deadpool([with_deadpool(a, a_url)?, with_deadpool(b, b_url)?])
         }
+        ["mysql", a, a_url, b, b_url] => {
+            Order::MySql([with_mysql(a, a_url)?, with_mysql(b, b_url)?])
+        }
         ["call", service] => Order::Call(service.to_owned()),
         ["serve", http, grpc] => return service::serve(http.parse()?, grpc.parse()?).await,
         _ => bail!(
-            "arguments: sqlx|sqlx-no-ping|deadpool NAME URL NAME URL, call NAME, or serve HTTP GRPC"
+            "arguments: sqlx|sqlx-no-ping|deadpool|mysql NAME URL NAME URL, call NAME, or serve HTTP GRPC"
         ),
     };
     let shop = Arc::new(Shop {

@@ -127,12 +127,6 @@ func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, e
 	}
 	e := t.request("")
 	a, err := publicly(c.link.Send(ctx, e))
-	if err == nil && a.Reason == released.UnknownField && a.Field == "not_carried" {
-		// During an upgrade, one replica may know that field, and the next one may not.
-		t.votes.NotCarried, t.votes.isInDoubt = "", e.InDoubt
-		e = t.request("")
-		a, err = publicly(c.link.Send(ctx, e))
-	}
 	if err == nil && a.Code == cluster.CodeDown {
 		c.databases.Clear()
 		outcome := Aborted

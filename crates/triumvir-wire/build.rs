@@ -28,6 +28,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .type_attribute("MarkersResponse", "#[derive(serde::Deserialize)]")
         .type_attribute("MarkerStatements", "#[derive(serde::Deserialize)]")
+        .type_attribute(
+            "CarriedStatements",
+            "#[derive(serde::Serialize, serde::Deserialize)]",
+        )
+        .type_attribute(
+            "CarriedVotes",
+            "#[derive(serde::Deserialize)] #[serde(deny_unknown_fields)]",
+        )
         .btree_map(".triumvir.v1.Revocations")
         .extern_path(".triumvir.v1.CommitFrame", "crate::bounded::CommitFrame")
         .extern_path(

@@ -200,7 +200,6 @@ var outcomes = map[string]scriptedAnswer{
 	"unknown":         {Status: 504, Body: `{"code": "TV0003", "applied": "unknown", "retry": "same-request"}`},
 	"ended-otherwise": {Status: 500, Body: `{"code": "TV0047", "applied": "unknown", "retry": "no"}`},
 	"forbidden":       {Status: 403, Body: `{"code": "TV0053", "applied": "not-applied", "retry": "no"}`},
-	"older":           {Status: 400, Body: "{\"code\": \"TV0012\", \"retry\": \"no\", \"detail\": \"unknown field `not_carried`\"}"},
 }
 
 func (b *ballot) answer(r *http.Request) scriptedAnswer {
@@ -354,7 +353,6 @@ func TestMoreCasesOfCarriedVotes(t *testing.T) {
 		},
 		"a driver without codes": {map[string]string{"vote 0": "uncoded"}, "committed", voted + "vote_unproved 0; close 1; ask"},
 		"an earlier cluster":     {map[string]string{"offer 0": "older", "offer 1": "older"}, "committed", asUsual + " without a word"},
-		"an earlier replica":     {map[string]string{"offer 0": "lacks", "request": "older"}, "committed", asUsual + "; request without a word"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newBallot(t, c.answers).expect(c.result, c.sends).attempt(t.Context()) })

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 use triumvir_client::{BuildError, Client, Failure, Outcome, OutcomeReport, Outside, State, TxnId};
 use triumvir_participant::Config;
-use triumvir_protocol::{Decision, Record};
+use triumvir_protocol::{Decision, Digest, Record};
 use triumvir_transport::CredentialsError;
 use triumvir_wire::{Code, v1};
 
@@ -162,6 +162,12 @@ impl Cluster {
         let Some(txn) = txn else { return false };
         let described = self.client.describe(txn).await;
         described.is_ok_and(|one| one.attempt_millis > 0 && one.state() == State::NoRecord)
+    }
+
+    /// Whether the cluster says that `digest` is the content of `txn`.
+    pub(crate) async fn has_digest(&self, txn: TxnId, digest: Digest) -> bool {
+        let described = self.client.describe(txn).await;
+        described.is_ok_and(|one| *one.digest == digest.0)
     }
 
     /// What the cluster has recorded about `txn`.

@@ -20,6 +20,11 @@ impl Rounds {
         let _ = timeout(pause, self.asked.notified()).await;
     }
 
+    /// Lets the next round begin at once.
+    pub(crate) fn hurry(&self) {
+        self.asked.notify_one();
+    }
+
     /// Runs one round.
     pub async fn run(&self, round: impl Future<Output = ()>) {
         self.steps.send_modify(|steps| *steps += 1);

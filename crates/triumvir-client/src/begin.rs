@@ -14,6 +14,7 @@ impl Client {
         let request = v1::BeginRequest {
             participants,
             commit_follows: false,
+            carries: true,
         };
         let send = |channel, time| {
             let request = timed(request.clone(), time);

@@ -4,12 +4,37 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use triumvir_protocol::TxnId;
-use triumvir_wire::{Applied, Code, ids, v1};
+use triumvir_wire::{Applied, Code, Failure, ids, v1};
 
 use crate::call::{min_time, pauses};
 use crate::{Client, CommitError, Committed, Transaction, commit};
 
+fn request(
+    transaction: Transaction,
+    (txn, first_attempt): (TxnId, TxnId),
+) -> Result<v1::CommitRequest, Failure> {
+    Ok(v1::CommitRequest {
+        txn: ids::txn_bytes(txn),
+        first_attempt: ids::txn_bytes(first_attempt),
+        ..transaction.into_request()?
+    })
+}
+
 impl Client {
+    /// Sends proved votes, for the crate `triumvir`. [`Applied::Applied`] says that the application may commit.
+    #[doc(hidden)]
+    pub async fn record_votes(&self, transaction: Transaction, ids: (TxnId, TxnId)) -> Applied {
+        let Ok(mut request) = request(transaction, ids) else {
+            return Applied::NotApplied;
+        };
+        request.wait = v1::Wait::Recorded.into();
+        match commit::send(self.replicas(), &request, self.deadline()).await {
+            Ok(response) if response.recorded && response.txn == request.txn => Applied::Applied,
+            Err(error) if !error.maybe_applied => Applied::NotApplied,
+            Ok(_) | Err(_) => Applied::Unknown,
+        }
+    }
+
     /// Commits under the new id `txn`, for the crate `triumvir`. The application has prepared work at `locked`.
     #[doc(hidden)]
     pub async fn commit_patiently(
@@ -18,15 +43,12 @@ impl Client {
         (txn, first_attempt): (TxnId, TxnId),
         mut locked: &[String],
     ) -> Result<Committed, CommitError> {
-        let request = v1::CommitRequest {
-            txn: ids::txn_bytes(txn),
-            first_attempt: ids::txn_bytes(first_attempt),
-            ..transaction.into_request()?
-        };
+        let mut is_in_doubt = !transaction.fresh;
+        let request = request(transaction, (txn, first_attempt))?;
         let deadline = self.deadline();
         let last_start = deadline - min_time(deadline);
         let mut pauses = pauses(Duration::from_millis(50), Duration::from_millis(500));
-        let mut is_in_doubt = false;
+
         loop {
             let error = match commit::send(self.replicas(), &request, deadline).await {
                 Ok(response) => return commit::conclude(response, txn, 1),

@@ -19,13 +19,15 @@ pub struct Transaction {
     mode: Mode,
     id: Option<TxnId>,
     /// Whether the id is new, so that no earlier call can have used it.
-    fresh: bool,
+    pub(crate) fresh: bool,
     replaceable: bool,
     first_attempt: Option<TxnId>,
     deadline: Option<Instant>,
     retry_conflicts: bool,
     wait: Option<Wait>,
     trace_parent: String,
+    carried: Option<v1::CarriedVotes>,
+    not_carried: String,
 }
 
 /// When [`Transaction::commit`] returns.
@@ -64,6 +66,8 @@ impl Transaction {
             retry_conflicts: false,
             wait: None,
             trace_parent: String::new(),
+            carried: None,
+            not_carried: String::new(),
         }
     }
 
@@ -99,6 +103,13 @@ impl Transaction {
     /// Names the span of the caller, as a W3C `traceparent`. If it is sampled, the cluster adds spans below it.
     pub fn trace_parent(mut self, trace_parent: impl Into<String>) -> Self {
         self.trace_parent = trace_parent.into();
+        self
+    }
+
+    /// The votes that the application carries, and why they are not proved, for the crate `triumvir`.
+    #[doc(hidden)]
+    pub fn votes(mut self, carried: Option<v1::CarriedVotes>, not_carried: String) -> Self {
+        (self.carried, self.not_carried) = (carried, not_carried);
         self
     }
 
@@ -233,6 +244,8 @@ impl Transaction {
             parts,
             wait: wait.into_wire(),
             trace_parent: self.trace_parent,
+            carried: self.carried,
+            not_carried: self.not_carried,
             ..Default::default()
         })
     }

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 
 use triumvir_adapter::database::{Frame, Lent, Pool, Server as _};
 use triumvir_participant::{Database, TxnId};
+use triumvir_protocol::Voters;
 
 use crate::branches::Branches;
+use crate::carried::Offered;
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::{NameLock, Session};
 use crate::namesake::Namesake;
@@ -32,6 +34,7 @@ pub struct MariadbAdapter {
     pub(crate) known: Mutex<Known>,
     pub(crate) inheritance: Inheritance,
     pub(crate) namesake: Namesake,
+    pub(crate) offered: Offered,
 }
 
 /// What only this adapter knows about a prepared transaction.
@@ -42,6 +45,8 @@ pub struct Listed {
     pub(crate) is_marked: bool,
     /// Whether the marker says that the commit request follows at once.
     pub(crate) commit_follows: bool,
+    /// Set if the application carries its vote.
+    pub(crate) voters: Option<Voters>,
 }
 
 /// What the rounds have done so far.

@@ -14,6 +14,7 @@
 
 mod adapter;
 mod branches;
+mod carried;
 mod config;
 mod connect;
 mod directory;

@@ -9,8 +9,8 @@ use triumvir_adapter::database::{self, Frame, Pool};
 use triumvir_adapter::{Cluster, End, Operators, Statements, malformed};
 use triumvir_client::BuildError;
 use triumvir_participant::{
-    BranchId, DataFolder, JournalledBranch, ParticipantKind, Payload, Prepared, Recovered, Refusal,
-    Registered, Resource, ResourceError, StorageError, TxnId, Unfinished, Write,
+    BranchId, Carrier, DataFolder, JournalledBranch, ParticipantKind, Payload, Prepared, Recovered,
+    Refusal, Registered, Resource, ResourceError, StorageError, TxnId, Unfinished, Write,
 };
 use triumvir_protocol::Decision;
 use triumvir_transport::CredentialsError;
@@ -19,6 +19,7 @@ use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
 use crate::adapter::{Inheritance, Listed, MariadbAdapter};
 use crate::branches::{self, Branches};
+use crate::carried::Offered;
 use crate::connect::connection::DatabaseError;
 use crate::connect::name_lock::{Facts, NameLock, Problem};
 use crate::connect::server::Server;
@@ -158,6 +159,7 @@ impl Mariadb {
             known: Mutex::default(),
             inheritance: Inheritance::default(),
             namesake: Namesake::default(),
+            offered: Offered::default(),
         });
         tokio::spawn(looks::serve(Arc::downgrade(&adapter), questions));
         database::search(&adapter);
@@ -231,6 +233,14 @@ impl MariadbAdapter {
 
     /// Rolls back what an earlier vote has left. It was never sent.
     async fn undo(self: &Arc<Self>, txn: TxnId) -> Result<(), Refusal> {
+        let state = self
+            .state(txn)
+            .await
+            .map_err(|error| refused(&error, None))?;
+        if matches!(state, State::Prepared(work) if work.voters.is_some()) {
+            // An application carries the vote for this work.
+            return Err(still_prepared());
+        }
         match timeout(self.call_timeout, self.conclude(txn, Decision::Abort)).await {
             Ok((End::AsDecided, _)) => Ok(()),
             Ok((End::Otherwise(_), _)) | Err(_) => Err(still_prepared()),
@@ -362,6 +372,10 @@ impl Resource for Mariadb {
 
     fn holds_journal(&self) -> bool {
         self.adapter.has_journal()
+    }
+
+    fn carrier(&self) -> Option<Arc<dyn Carrier>> {
+        self.holds_journal().then(|| self.adapter.clone() as _)
     }
 
     /// The marker of a live branch is never removed, unless with its table.

@@ -97,6 +97,10 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
         self.adapter.registered(registered);
     }
 
+    fn carrier(&self) -> Option<Arc<dyn triumvir_participant::Carrier>> {
+        self.adapter.carrier()
+    }
+
     fn drained(&self, drained: bool) {
         self.shared.is_drained.store(drained, Ordering::Relaxed);
         self.adapter.drained(drained);

@@ -31,6 +31,7 @@
 //! [`Participant`](triumvir_protocol::Participant), which makes all decisions.
 
 mod api;
+mod carried;
 pub mod certificate;
 mod config;
 mod driver;
@@ -46,6 +47,8 @@ mod resource;
 mod runtime;
 mod simulation;
 
+#[doc(hidden)]
+pub use carried::{Carrier, Taken};
 pub use config::{Config, ConfigError, Limits, Network, Timers};
 pub use error::{RunError, StartError};
 pub use finding::Finding;
@@ -63,5 +66,7 @@ pub use runtime::{Builder, Runtime};
 pub use simulation::{
     OnDisk, Post, park_in_simulation, run_in_simulation, stored, stored_in_tables,
 };
+#[doc(hidden)]
+pub use tonic::async_trait;
 pub use triumvir_protocol::{Decision, ParticipantKind, Payload, TxnId};
 pub use triumvir_storage::{Database, StorageError, WriteBatch, WriteError};

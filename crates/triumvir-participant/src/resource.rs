@@ -3,11 +3,12 @@
 //! A resource sees only its own branches. Replicas, peers and ballots are the runtime's concern.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use triumvir_protocol::{Decision, NoReason, ParticipantKind, Payload, TxnId};
 
-use crate::{Finding, Write, Writes};
+use crate::{Carrier, Finding, Write, Writes};
 
 /// A store that takes part in transactions.
 ///
@@ -179,6 +180,12 @@ pub trait Resource: Send + Sync + 'static {
     /// its own record, which saves an fsync, and the store must implement [`has_committed`](Self::has_committed).
     fn holds_journal(&self) -> bool {
         false
+    }
+
+    /// Set if applications can carry their votes here. That needs [`holds_journal`](Self::holds_journal).
+    #[doc(hidden)]
+    fn carrier(&self) -> Option<Arc<dyn Carrier>> {
+        None
     }
 
     /// Whether any work of the prepared branch of `txn` is committed in the store. `None` if the store can never tell:

@@ -1,6 +1,8 @@
 //! Starts and stops the parts of a participant: the owner task, the sessions, the peers' hub and
 //! the gRPC server.
 
+mod tasks;
+
 use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,18 +10,18 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use triumvir_protocol::{Participant, ParticipantId, Rules};
 use triumvir_storage::{Limits, Writer};
 use triumvir_transport::{Listener, Protocol};
 
+use self::tasks::{Running, carry, watch_all};
 use crate::api::maintenance::MaintenanceService;
 use crate::api::prepared::PreparedWorkService;
 use crate::api::server;
+use crate::carried::OfferState;
 use crate::config::Config;
 use crate::driver::erased::AnyResource;
 use crate::driver::{Driver, HolderTerm, Unvoted};
@@ -34,7 +36,6 @@ use crate::network::peers::{self, Hub, PeerService};
 use crate::network::replicas::Replicas;
 use crate::network::router::{PeerCommand, Router};
 use crate::network::sessions;
-use crate::network::store;
 use crate::resource::Resource;
 use crate::simulation::Post;
 use crate::{Write, Writes};
@@ -248,6 +249,7 @@ impl Parts {
             trouble: watch::Sender::new(resource.trouble().unwrap_or_default()),
             findings: watch::Sender::default(),
             identity: watch::Sender::new(resource.identity().unwrap_or_default()),
+            carried: OfferState::new(resource.carrier().is_some()),
             store: Arc::downgrade(&resource),
             config,
         });
@@ -373,7 +375,10 @@ impl Parts {
         if term.is_some() && resource.holds_journal() {
             participant = participant.with_commit_as_acceptance();
         }
-        let router = context.router.clone();
+        let (router, carried) = (
+            context.router.clone(),
+            carry(&context, &*resource, &mut running.tasks),
+        );
         let driver = Driver::new(
             participant,
             resource,
@@ -384,7 +389,7 @@ impl Parts {
             context.drained.clone(),
         )
         .with_marks(journal.joined, context.seen.clone())
-        .with_term(term)
+        .with_term(term, carried)
         .with_unvoted(unvoted);
         let Running {
             stop,
@@ -402,7 +407,7 @@ impl Parts {
             RunError::Panicked("the peers' hub has stopped".to_owned())
         });
         tracing::info!(name = context.config.name, %id, listen = %local, "serving");
-        watch(&context, tasks);
+        watch_all(&context, tasks);
         let incoming = context.credentials.accept(listener, Protocol::Http2);
         let (name, gate) = (context.config.name.clone(), context.credentials.gate());
         let peers = PeerService::server(id, context, hub);
@@ -413,24 +418,6 @@ impl Parts {
             server::serve((&name, gate), services, peers, incoming, token, CLOSE_MAX).await
         });
         tasks.spawn(async move { server.await.unwrap_or_else(|_| RunError::Serve(None)) });
-    }
-}
-
-/// The running tasks.
-#[derive(Default)]
-struct Running {
-    stop: CancellationToken,
-    tasks: JoinSet<RunError>,
-    server: TaskTracker,
-}
-
-impl Running {
-    /// Stops all tasks. Connections that take too long to close are dropped.
-    async fn end(mut self) {
-        self.stop.cancel();
-        self.tasks.shutdown().await;
-        self.server.close();
-        self.server.wait().await;
     }
 }
 
@@ -475,18 +462,4 @@ async fn bind(config: &Config) -> Result<(Listener, SocketAddr), StartError> {
     let listener = Listener::bind(listen).await.map_err(wrong)?;
     let local = listener.local_addr().map_err(wrong)?;
     Ok((listener, local))
-}
-
-/// Watches the certificate and the store.
-fn watch(context: &Arc<Context>, tasks: &mut JoinSet<RunError>) {
-    let credentials = context.credentials.clone();
-    tasks.spawn(async move {
-        credentials.watch().await;
-        RunError::Panicked("the certificate is not watched any more".to_owned())
-    });
-    let context = context.clone();
-    tasks.spawn(async move {
-        store::watch(context).await;
-        RunError::Panicked("the store is not watched any more".to_owned())
-    });
 }

@@ -80,6 +80,7 @@ mod record;
 mod restore;
 mod rules;
 mod terms;
+mod voters;
 
 pub mod invariants;
 #[doc(hidden)]
@@ -111,3 +112,5 @@ pub use record::{AbortReason, AuditEntry, Failed, ParticipantKind, Record, Recor
 pub use restore::{LostPoll, NotClosed, NotDecided, Polled, close_restore};
 pub use rules::Rules;
 pub use terms::{Digest, Mode, Payload, Terms, TermsError};
+#[doc(hidden)]
+pub use {participant::Fate, voters::Voters};

@@ -10,7 +10,7 @@ use prost::encoding::{self, DecodeContext, WireType, skip_field};
 use prost::{DecodeError, Message};
 
 use crate::limits::{FRAME_COMMITS_MAX, PARTICIPANTS_MAX};
-use crate::v1::{Mode, NumberedCommit, Part, Wait};
+use crate::v1::{CarriedVotes, Mode, NumberedCommit, Part, Wait};
 
 /// A batch of commits from a client.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -36,6 +36,10 @@ pub struct CommitRequest {
     pub trace_parent: String,
     /// `txn` was drawn for this request, so no work can be prepared under it that `parts` does not name.
     pub own_id: bool,
+    /// Set if the application carries the votes.
+    pub carried: Option<CarriedVotes>,
+    /// Why it does not, for people.
+    pub not_carried: String,
 }
 
 impl CommitRequest {
@@ -112,6 +116,12 @@ impl Message for CommitRequest {
         if self.own_id {
             encoding::bool::encode(7, &self.own_id, buf);
         }
+        if let Some(carried) = &self.carried {
+            encoding::message::encode(8, carried, buf);
+        }
+        if !self.not_carried.is_empty() {
+            encoding::string::encode(9, &self.not_carried, buf);
+        }
     }
 
     fn merge_field(
@@ -130,6 +140,13 @@ impl Message for CommitRequest {
             5 => encoding::int32::merge(wire_type, &mut self.wait, buf, context),
             6 => encoding::string::merge(wire_type, &mut self.trace_parent, buf, context),
             7 => encoding::bool::merge(wire_type, &mut self.own_id, buf, context),
+            8 => encoding::message::merge(
+                wire_type,
+                self.carried.get_or_insert_default(),
+                buf,
+                context,
+            ),
+            9 => encoding::string::merge(wire_type, &mut self.not_carried, buf, context),
             _ => skip_field(wire_type, tag, buf, context),
         }
     }
@@ -139,13 +156,18 @@ impl Message for CommitRequest {
         let ids = ids.into_iter().filter(|(_, id)| !id.is_empty());
         let numbers = [(3, &self.mode), (5, &self.wait)];
         let numbers = numbers.into_iter().filter(|(_, number)| **number != 0);
-        let texts = [(6, &self.trace_parent)];
+        let texts = [(6, &self.trace_parent), (9, &self.not_carried)];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
         let own_id = self.own_id.then(|| encoding::bool::encoded_len(7, &true));
         ids.map(|(tag, id)| encoding::bytes::encoded_len(tag, id))
             .chain(numbers.map(|(tag, number)| encoding::int32::encoded_len(tag, number)))
             .chain(texts.map(|(tag, text)| encoding::string::encoded_len(tag, text)))
             .chain(own_id)
+            .chain(
+                self.carried
+                    .iter()
+                    .map(|votes| encoding::message::encoded_len(8, votes)),
+            )
             .sum::<usize>()
             + encoding::message::encoded_len_repeated(4, &self.parts)
     }
@@ -176,6 +198,8 @@ mod tests {
             wait: Wait::Applied.into(),
             trace_parent: "00-1-2-01".to_owned(),
             own_id: true,
+            carried: Some(CarriedVotes::default()),
+            not_carried: "why".to_owned(),
         };
         let commits = vec![NumberedCommit {
             number: 7,

@@ -4,6 +4,8 @@
 //! requests must have the same digest, so every document is converted to its [`canonical`] form.
 
 pub mod branch;
+#[doc(hidden)]
+pub mod carried;
 pub mod kv;
 pub mod prepared;
 pub mod publish;

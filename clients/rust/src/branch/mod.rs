@@ -1,5 +1,6 @@
 //! A transaction's work on one connection.
 
+mod carried;
 mod dialect;
 mod galera;
 mod local;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use triumvir_client::{Part, TxnId};
 
+pub(crate) use self::carried::{Script, Unproved, Voted};
 use self::dialect::Dialect;
 pub(crate) use self::dialect::hex;
 pub(crate) use self::local::{Failed, LocalPool, Stage};

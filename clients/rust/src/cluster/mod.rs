@@ -1,5 +1,6 @@
 //! What the cluster has recently said: its time, and the identities of its databases.
 
+mod offers;
 mod turns;
 
 use std::collections::HashMap;
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 use triumvir_client::{ApiError, Client, Code, TxnId, draw_txn};
 use triumvir_wire::{ids, v1};
 
+use self::offers::Offers;
 use self::turns::Contested;
 pub(crate) use self::turns::Turn;
 use crate::driver::Server;
@@ -36,6 +38,7 @@ pub(crate) struct Cluster {
     /// The clock of this machine may be wrong.
     clock: Mutex<Option<Clock>>,
     identities: Mutex<HashMap<String, (Arc<Identity>, Instant)>>,
+    pub(crate) offers: Offers,
     contested: Mutex<Contested>,
     /// The SQL of local steps.
     pub(crate) markers: OnceCell<v1::MarkersResponse>,
@@ -73,6 +76,7 @@ impl Cluster {
             step_hooks,
             clock: Mutex::default(),
             identities: Mutex::default(),
+            offers: Offers::default(),
             contested: Mutex::default(),
             markers: OnceCell::new(),
         }
@@ -134,12 +138,13 @@ impl Cluster {
     }
 
     pub(crate) async fn ask_identity(&self, name: &str) -> Result<Arc<Identity>, Error> {
-        let said = self
+        let mut said = self
             .begin(vec![name.to_owned()])
             .await?
             .1
             .pop()
             .unwrap_or_default();
+        self.offers.hear(name, &mut said);
         let server = match &*said.kind {
             "postgres" => Server::Postgres,
             "mariadb" => Server::MySql,

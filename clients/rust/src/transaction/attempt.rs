@@ -77,6 +77,13 @@ pub(super) enum Effect {
     TraceParent(String),
 }
 
+impl Effect {
+    /// Whether it needs nothing of the cluster.
+    pub(super) fn is_local(&self) -> bool {
+        matches!(self, Self::Hook(_) | Self::TraceParent(_))
+    }
+}
+
 /// Drops the branches of work that panics or is dropped, even if its `Tx` lives on.
 struct EndOnDrop<'a>(&'a Attempt);
 

@@ -7,7 +7,8 @@ use futures::future::{BoxFuture, join_all, try_join_all};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
-use triumvir_client::{ApiError, CommitError, Part, Results};
+use triumvir_client::{ApiError, Client, CommitError, Part, Results, Transaction};
+use triumvir_wire::v1::CarriedVotes;
 
 use super::attempt::{Attempt, Effect};
 use crate::Error;
@@ -32,6 +33,11 @@ pub(crate) struct Prepared {
     trace_parent: String,
     /// Whether a saga may wait for the outcome.
     is_bound: bool,
+    pub(super) carried: Option<CarriedVotes>,
+    /// Why the votes are not carried, or not proved.
+    pub(super) not_carried: String,
+    /// Whether an earlier request may have arrived.
+    pub(super) is_in_doubt: bool,
 }
 
 impl Done {
@@ -86,7 +92,12 @@ impl Done {
                 Err(error) => return Err(attempt.fail(self.branches, error).await),
             }
         }
+        let not_carried = match self.offers().await {
+            Ok(offers) => return self.carry(&offers).await.map(|()| Results::default()),
+            Err(why) => why,
+        };
         let (mut prepared, ended) = self.prepare().await;
+        prepared.not_carried = not_carried;
         if let Err(error) = ended {
             prepared.abort(&attempt).await;
             return Err(error);
@@ -132,21 +143,17 @@ impl Done {
             }
         }
         let is_prompt = attempt.is_prompt.load(Ordering::Relaxed);
-        let prepare = |branch: Branch| async move {
-            let name = branch.terms.name.to_string();
-            let task = tokio::spawn(timeout(LINGER, branch.prepare(is_prompt)));
-            let part = match timeout(attempt.cluster.patience, task).await {
-                Ok(Ok(Ok(part))) => part,
-                _ => Err(Error::Conflict(format!("{name} has not answered PREPARE"))),
-            };
-            (name, part)
+        let prepare = |branch: Branch| {
+            prepare_in_time(
+                attempt,
+                branch.terms.name.to_string(),
+                branch.prepare(is_prompt),
+            )
         };
         let mut ended = Ok(());
         for (name, part) in join_all(self.branches.into_iter().map(prepare)).await {
             let part = part.unwrap_or_else(|error| {
-                if ended.is_ok() || matches!(error, Error::Leaked(_)) {
-                    ended = Err(error);
-                }
+                note_failure(&mut ended, error);
                 Part::Prepared(Vec::new())
             });
             prepared.parts.push((name, part));
@@ -155,8 +162,29 @@ impl Done {
     }
 }
 
+/// Waits for the PREPARE in the database `name`, and returns that name, too.
+pub(super) async fn prepare_in_time<T: Send + 'static>(
+    attempt: &Attempt,
+    name: String,
+    prepare: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> (String, Result<T, Error>) {
+    let task = tokio::spawn(timeout(LINGER, prepare));
+    let prepared = match timeout(attempt.cluster.patience, task).await {
+        Ok(Ok(Ok(prepared))) => prepared,
+        _ => Err(Error::Conflict(format!("{name} has not answered PREPARE"))),
+    };
+    (name, prepared)
+}
+
+/// Keeps the first error, unless a later one says that work has leaked.
+pub(super) fn note_failure(ended: &mut Result<(), Error>, error: Error) {
+    if ended.is_ok() || matches!(error, Error::Leaked(_)) {
+        *ended = Err(error);
+    }
+}
+
 impl Prepared {
-    async fn add(&mut self, attempt: &Attempt, effect: Effect) -> Result<(), ApiError> {
+    pub(super) async fn add(&mut self, attempt: &Attempt, effect: Effect) -> Result<(), ApiError> {
         let sagas = attempt
             .cluster
             .client
@@ -186,21 +214,27 @@ impl Prepared {
         locked.map(|(name, _)| name.clone()).collect()
     }
 
-    async fn abort(self, attempt: &Attempt) {
+    pub(super) async fn abort(self, attempt: &Attempt) {
         let locked = self.locked();
         if self.is_bound || !locked.is_empty() {
             attempt.cluster.abort(attempt.id, &locked).await;
         }
     }
 
-    async fn commit(self, attempt: &Attempt) -> Result<Results, Error> {
+    pub(super) fn request(&self, client: &Client) -> Transaction {
+        let request = client.transaction().trace_parent(&self.trace_parent);
+        let request = request.votes(self.carried.clone(), self.not_carried.clone());
+        let parts = self.parts.iter();
+        parts.fold(request, |all, (name, part)| all.at(name, part.clone()))
+    }
+
+    pub(super) async fn commit(self, attempt: &Attempt) -> Result<Results, Error> {
         let (cluster, locked) = (&attempt.cluster, self.locked());
         let client = cluster.client.with_timeout(cluster.patience);
-        let request = client.transaction().trace_parent(&self.trace_parent);
-        let request = self
-            .parts
-            .iter()
-            .fold(request, |all, (name, part)| all.at(name, part.clone()));
+        let request = match self.is_in_doubt {
+            true => self.request(&client).id(attempt.id),
+            false => self.request(&client),
+        };
         let error = match client
             .commit_patiently(request, (attempt.id, attempt.first), &locked)
             .await

@@ -1,6 +1,7 @@
 //! Runs the work, commits it, and retries it.
 
 mod attempt;
+mod carried;
 mod commit;
 mod connection;
 mod route;

@@ -80,8 +80,10 @@ impl Done {
 
     async fn choose(&mut self) -> Result<Option<OnePhase>, Error> {
         let attempt = self.attempt.clone();
-        let is_local = |effect: &Effect| matches!(effect, Effect::Hook(_) | Effect::TraceParent(_));
-        if !self.effects.iter().all(is_local) || matches!(*lock(&attempt.route), Route::Cluster) {
+
+        if !self.effects.iter().all(Effect::is_local)
+            || matches!(*lock(&attempt.route), Route::Cluster)
+        {
             return Ok(None);
         }
         let all: Option<Vec<_>> = self.branches.iter().map(|it| attempt.commits(it)).collect();

@@ -1,5 +1,6 @@
-//! The cases of clients/answers.json and clients/workers.json.
+//! The cases of clients/answers.json, clients/carried.json and clients/workers.json.
 
+mod carried;
 mod replica;
 mod transcript;
 mod translate;

@@ -17,7 +17,7 @@ use triumvir_wire::v1::numbered_answer::Result as Answered;
 use triumvir_wire::{Failure, ids, v1};
 
 type Shared = Arc<Mutex<Script>>;
-type Sent = Result<Frame<Bytes>, &'static str>;
+pub(crate) type Sent = Result<Frame<Bytes>, &'static str>;
 
 #[derive(Default)]
 pub(crate) struct Script {
@@ -269,7 +269,7 @@ pub(crate) fn refusal(answer: &Value) -> v1::Refusal {
 }
 
 /// The client sends one small message at a time, so each has a frame of its own.
-async fn read<M: Message + Default>(body: &mut Body) -> Option<M> {
+pub(crate) async fn read<M: Message + Default>(body: &mut Body) -> Option<M> {
     let data = body.frame().await?.ok()?.into_data().ok()?;
     Some(M::decode(data.get(5..)?).unwrap())
 }

@@ -1,5 +1,6 @@
 //! The tests with real servers. Those with `mysql` in their path need MariaDB or MySQL, and all others PostgreSQL.
 
+mod carried;
 mod contract;
 mod libraries;
 mod local;
@@ -40,6 +41,8 @@ macro_rules! contract {
             local_work_cannot_commit_without_its_marker
             a_local_step_with_too_large_a_result_has_no_effect
             expired_markers_are_deleted
+        ], carried: [
+            votes_are_carried_unless_there_is_a_part
         ], rolled_back: [
             a_test_sees_its_commits_and_leaves_nothing
         ], choice: [

@@ -278,6 +278,7 @@ impl<S: JournalServer> Copy<S> {
             server: notes.server.clone(),
             mark: notes.mark.map(Into::into),
             takes_orders: true,
+            takes_carried_votes: true,
         }
     }
 }

@@ -7,6 +7,8 @@
 //!
 //! It also implements [`Resource`](triumvir_participant::Resource), with the help of [`Frame`].
 
+#[doc(hidden)]
+pub mod carried;
 mod choice;
 mod command;
 mod error;
@@ -26,7 +28,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use triumvir_participant::{Registered, TxnId};
-use triumvir_protocol::Decision;
+use triumvir_protocol::{Decision, Voters};
 use triumvir_wire::v1;
 
 pub use choice::first_in_order;
@@ -184,6 +186,13 @@ pub trait Database: Debug + Send + Sync + 'static {
     fn commit_follows(&self, orphan: &Orphan<Self::Found>) -> bool {
         let _ = orphan;
         false
+    }
+
+    /// The databases of its transaction, if the application carries their votes.
+    #[doc(hidden)]
+    fn voters(&self, orphan: &Orphan<Self::Found>) -> Option<Voters> {
+        let _ = orphan;
+        None
     }
 }
 

@@ -13,7 +13,7 @@ use triumvir_participant::{Registered, TxnId};
 use triumvir_protocol::Decision;
 
 use super::frame::lock;
-use super::{Database, Facts, Session, Step, findings};
+use super::{Database, Facts, Session, Step, carried, findings};
 use crate::{Rounds, Waits};
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -161,9 +161,12 @@ async fn sweep_once<D: Database>(
             // The step's own timeout applies.
             patient = !frame.cluster.is_live_attempt(orphan.id).await;
         }
-        let verdict = match orphan.id.is_some_and(|txn| frame.is_voting(txn)) {
-            true => Verdict::Wait("the cluster's decision"),
-            false => database.judge(&round, &name, &orphan, patient).await,
+        let verdict = match orphan.id.zip(database.voters(&orphan)) {
+            _ if orphan.id.is_some_and(|txn| frame.is_voting(txn)) => {
+                Verdict::Wait("the cluster's decision")
+            }
+            Some(work) => carried::judge(database, &round, &orphan, work, patient).await,
+            None => database.judge(&round, &name, &orphan, patient).await,
         };
         if let Some(waits) = carry_out(database, session, &name, &orphan, verdict).await {
             let told = before.get(&name).map(|old| &old.waits);

@@ -187,6 +187,10 @@ struct Description {
     mode: Option<&'static str>,
     age_millis: u64,
     digest: String,
+    /// Whether the application has carried the votes.
+    carried: bool,
+    /// Why it has not, if it has said that.
+    not_carried: Option<String>,
     branches: Vec<BranchView>,
     /// What connected participants have prepared of it.
     prepared: Vec<PreparedView>,
@@ -277,9 +281,18 @@ impl Description {
                 .iter()
                 .map(|byte| format!("{byte:02x}"))
                 .collect(),
+            carried: wire.carried,
+            not_carried: Some(wire.not_carried.clone()).filter(|why| !why.is_empty()),
             branches: branches.collect(),
             prepared: Vec::new(),
             timeline: timeline.collect(),
+        }
+    }
+
+    fn votes(&self) -> Option<String> {
+        match self.carried {
+            true => Some("carried by the application".to_owned()),
+            false => Some(format!("not carried: {}", self.not_carried.as_ref()?)),
         }
     }
 
@@ -295,6 +308,7 @@ impl Description {
             format!("outcome      {outcome}"),
         ];
         lines.extend(self.mode.map(|mode| format!("mode         {mode}")));
+        lines.extend(self.votes().map(|votes| format!("votes        {votes}")));
         lines.push(format!("age          {}", view::millis(self.age_millis)));
         if !self.branches.is_empty() {
             let mut table = output.table(["participant", "state", "session"]);

@@ -8,6 +8,9 @@
 //! `connection` is the id of the adapter's connection. An application writes the negative id of its own, or 0 in
 //! MySQL, where a prepared branch belongs to no connection.
 //!
+//! If the application carries its vote, the digits above its id name the voters. The adapter's *tombstone* under such a
+//! key has the lowest number. It counts as no marker, and keeps the application from inserting one.
+//!
 //! A space after the name in `participant` says that the commit request follows at once. The column's collation ignores
 //! it, but the queries do not rely on that: a migration may have converted the table.
 //!
@@ -19,6 +22,8 @@ use std::time::{Duration, SystemTime};
 use mysql_async::Row;
 use triumvir_adapter::needs::Table;
 use triumvir_participant::TxnId;
+use triumvir_protocol::Voters;
+use triumvir_wire::document::carried::VOTERS_UNIT;
 use uuid::{NoContext, Timestamp, Uuid};
 
 use crate::connect::connection::{Connection, DatabaseError, is_denied, values};
@@ -48,6 +53,12 @@ pub(crate) const REMOVED_AT_ONCE: usize = 1000;
 
 /// The error number of the server.
 const TABLE_EXISTS: u16 = 1050;
+const DUPLICATE: u16 = 1062;
+const LOCK_TIMEOUT: u16 = 1205;
+
+/// The column `connection` of a tombstone.
+const TOMBSTONE: i64 = -i64::MAX;
+
 /// That of a number that is out of range. See [`unchanged`].
 pub(crate) const CHANGED: u16 = 1690;
 
@@ -76,6 +87,8 @@ pub(crate) struct Prepared {
     pub(crate) from_request: bool,
     /// Whether the commit request was to follow at once.
     pub(crate) commit_follows: bool,
+    /// Set if the application carries its vote.
+    pub(crate) voters: Option<Voters>,
     pub(crate) age: Duration,
     /// The server's settings now.
     pub(crate) flush: Flush,
@@ -149,9 +162,36 @@ pub(crate) fn committed_query(participant: &str, txns: &[TxnId]) -> String {
     // The first statement applies to the next one only. The server's default may be to show rows that are not committed.
     format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
+         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({}) \
+         AND connection <> {TOMBSTONE}",
         list(txns)
     )
+}
+
+/// A query for one carried transaction above `bound` that is committed.
+pub(crate) fn carried_above_query(participant: &str, bound: TxnId) -> String {
+    format!(
+        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT txn FROM {TABLE} WHERE participant = '{participant}' \
+         AND txn > '{bound}' AND connection <= -{VOTERS_UNIT} AND connection <> {TOMBSTONE} LIMIT 1"
+    )
+}
+
+/// Inserts a tombstone unless the key is taken, and returns the state after that. `None` while a marker is uncommitted.
+pub(crate) async fn refuse(
+    connection: &mut Connection,
+    participant: &str,
+    txn: TxnId,
+) -> Result<Option<State>, DatabaseError> {
+    // Only MariaDB reads the comment.
+    let insertion = format!(
+        "/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */ \
+         INSERT INTO {TABLE} (participant, txn, connection) VALUES ('{participant}', '{txn}', {TOMBSTONE})"
+    );
+    match connection.execute(&insertion).await {
+        Err(error) if error.is(&LOCK_TIMEOUT) => Ok(None),
+        Err(error) if !error.is(&DUPLICATE) => Err(error),
+        _ => state(connection, participant, txn).await.map(Some),
+    }
 }
 
 /// Statements that fail with [`CHANGED`] unless the marker is still uncommitted, and has this `stamp`. The server
@@ -233,7 +273,8 @@ fn prepared_query(participant: &str, txns: &[TxnId]) -> String {
          SELECT txn, connection, participant LIKE '% ', \
             CAST(greatest(0, (unix_timestamp() - unix_timestamp(began)) * 1000 + microsecond(now(3)) DIV 1000) AS UNSIGNED), \
             {BEGAN}, {FLUSH} \
-         FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({})",
+         FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({}) \
+         AND connection <> {TOMBSTONE}",
         list(txns)
     )
 }
@@ -250,7 +291,8 @@ async fn read(
         // Connection ids begin again when the server starts. So the owner of an older branch is gone.
         let may_be_open = owner != 0 && began >= 1000 * connection.server_start().await?;
         let prepared = Prepared {
-            owner: may_be_open.then_some(owner.unsigned_abs()),
+            owner: may_be_open.then_some(owner.unsigned_abs() % VOTERS_UNIT),
+            voters: Voters::new(owner.unsigned_abs() / VOTERS_UNIT),
             stamp: Stamp(owner, began),
             from_request: owner > 0,
             commit_follows,
@@ -272,11 +314,13 @@ pub(crate) fn oldest(now: SystemTime) -> TxnId {
 }
 
 /// The transactions whose markers are old enough to be removed. With `has_journal`, without those whose branch is live
-/// there: only the marker tells the next holder that such a branch is committed.
+/// there: only the marker tells the next holder that such a branch is committed. A carried branch may have no row yet, so its marker
+/// stays until `is_over`.
 pub(crate) async fn old(
     connection: &mut Connection,
     participant: &str,
     has_journal: bool,
+    is_over: impl Fn(TxnId) -> bool,
 ) -> Result<Vec<TxnId>, DatabaseError> {
     // Somebody may still compare the markers with what was committed.
     let since = oldest(SystemTime::now() - COMPARED);
@@ -288,10 +332,18 @@ pub(crate) async fn old(
     };
     let query = format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
-         SELECT txn FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn < '{since}' {not_live} \
+         SELECT txn, connection <= -{VOTERS_UNIT} FROM {TABLE} \
+         WHERE participant IN ('{participant}', '{participant} ') AND txn < '{since}' {not_live} \
          LIMIT {REMOVED_AT_ONCE}"
     );
-    Ok(ids(connection.rows(&query).await?))
+    let may_go =
+        |(id, is_carried): (String, bool)| parse(&id).filter(|txn| !is_carried || is_over(*txn));
+    Ok(connection
+        .rows(&query)
+        .await?
+        .into_iter()
+        .filter_map(may_go)
+        .collect())
 }
 
 /// Those of the transactions that are committed. `connection` must have no open transaction.
@@ -304,7 +356,7 @@ pub(crate) async fn committed(
     Ok(ids(connection.rows(&query).await?))
 }
 
-fn ids<T: FromIterator<TxnId>>(found: Vec<String>) -> T {
+pub(crate) fn ids<T: FromIterator<TxnId>>(found: Vec<String>) -> T {
     found.iter().filter_map(|id| parse(id)).collect()
 }
 

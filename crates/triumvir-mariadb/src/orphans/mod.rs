@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use triumvir_adapter::database::{self, Database, Frame, Round, Server as _, Step, Verdict};
 use triumvir_adapter::{Ending, Waits};
 use triumvir_participant::{JournalledBranch, Registered, TxnId};
-use triumvir_protocol::Decision;
+use triumvir_protocol::{Decision, Voters};
 use triumvir_wire::v1::WaitingSession;
 
 use crate::adapter::{Known, Listed, MariadbAdapter};
@@ -73,6 +73,7 @@ impl Database for MariadbAdapter {
                 txn,
                 is_marked: marked.contains_key(&txn),
                 commit_follows: marked.get(&txn).is_some_and(|one| one.commit_follows),
+                voters: marked.get(&txn).and_then(|one| one.voters),
             },
         };
         let named = txns
@@ -188,7 +189,11 @@ impl Database for MariadbAdapter {
     }
 
     fn commit_follows(&self, orphan: &Orphan) -> bool {
-        orphan.found.commit_follows
+        orphan.found.commit_follows || orphan.found.voters.is_some()
+    }
+
+    fn voters(&self, orphan: &Orphan) -> Option<Voters> {
+        orphan.found.voters
     }
 }
 
@@ -300,7 +305,13 @@ async fn remove_markers(adapter: &MariadbAdapter) -> Result<bool, DatabaseError>
     };
     let (began, mut is_done) = (Instant::now(), false);
     while !is_done && began.elapsed() < CLEAN_MAX {
-        let mut old = marker::old(&mut lent.connection, participant, adapter.has_journal()).await?;
+        let mut old = marker::old(
+            &mut lent.connection,
+            participant,
+            adapter.has_journal(),
+            |txn| adapter.offered.is_over(txn),
+        )
+        .await?;
         if !adapter.has_journal() {
             old.retain(|txn| adapter.frame.journal.branch(*txn).is_ok_and(is_over));
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 use triumvir_adapter::Ending;
-use triumvir_adapter::database::{Orphan, Sighting, Step, Verdict};
+use triumvir_adapter::database::{Orphan, Sighting, Step, Verdict, carried};
 use triumvir_participant::{JournalledBranch, Prepared, Refusal, TxnId};
 use triumvir_protocol::Decision;
 use triumvir_wire::Code;
@@ -105,6 +105,11 @@ impl MariadbAdapter {
         let (session, state) = self.looks.at(txn).await?;
         let prepared = match state {
             Some(State::Absent) => return Ok((session, Found::Unmarked)),
+            // No other request may vote on carried work, or roll it back.
+            Some(State::Prepared(prepared)) if prepared.voters.is_some() => {
+                carried::judge_now(self);
+                return Ok((session, Found::Nothing));
+            }
             // Otherwise it is left over from the SQL of another request.
             Some(State::Prepared(prepared)) if !prepared.from_request => prepared,
             _ => return Ok((session, Found::Nothing)),

@@ -3,6 +3,7 @@
 #![cfg(feature = "mutants")]
 
 mod batches;
+mod carried;
 mod copies;
 mod mutants;
 mod outside;

@@ -58,6 +58,7 @@ impl MaintenanceService {
 
     async fn drain(&self, by: &Origin) -> Result<v1::DrainResponse, Failure> {
         let undecided = self.set_drained(true, by).await?;
+        self.context.carried.until_quiet().await;
         let resource = self.resource.upgrade();
         let resource = resource.ok_or_else(|| Failure::from(Code::Stopped))?;
         let unfinished = prepared::merge(&*resource, undecided).await;

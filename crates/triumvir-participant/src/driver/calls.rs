@@ -3,7 +3,7 @@
 //! Calls for one branch run in order. A failed commit, abort or release is repeated until it
 //! succeeds.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, UNIX_EPOCH};
@@ -45,6 +45,8 @@ pub(super) struct Calls {
     running: FuturesUnordered<BoxFuture<'static, (TxnId, Done)>>,
     /// Branches that run a call other than prepare, each with the calls that wait for its end.
     busy: HashMap<TxnId, VecDeque<Action>, RandomState>,
+    /// The branches whose prepare runs, also after the core has given it up.
+    preparing: HashSet<TxnId, RandomState>,
     prepares: usize,
     /// `None` if the resource itself undoes work without a vote.
     pub(super) unvoted: Option<Unvoted>,
@@ -56,6 +58,7 @@ impl Calls {
             resource,
             running: FuturesUnordered::new(),
             busy: HashMap::default(),
+            preparing: HashSet::default(),
             prepares: 0,
             unvoted: None,
         }
@@ -132,6 +135,11 @@ impl Calls {
         self.busy.keys().copied().collect()
     }
 
+    /// Whether a call for `txn` runs. The abort of a vote that came too late would hit a branch that is taken over.
+    pub(super) fn is_running(&self, txn: TxnId) -> bool {
+        self.preparing.contains(&txn) || self.busy.contains_key(&txn)
+    }
+
     /// Number of running calls.
     pub(super) fn len(&self) -> usize {
         self.running.len()
@@ -141,7 +149,10 @@ impl Calls {
         match std::pin::Pin::new(&mut self.running).poll_next(cx) {
             Poll::Ready(Some((txn, done))) => {
                 match done {
-                    Done::Prepared(_) => self.prepares -= 1,
+                    Done::Prepared(_) => {
+                        self.prepares -= 1;
+                        self.preparing.remove(&txn);
+                    }
                     _ => self.next(txn),
                 }
                 Poll::Ready((txn, done))
@@ -169,6 +180,7 @@ impl Calls {
                 return self.refuse(txn, Refusal::new("overloaded", detail).retryable());
             }
             self.prepares += 1;
+            self.preparing.insert(txn);
         }
         let call = self.resource.clone().call(txn, action);
         self.running.push(match &mut self.unvoted {

@@ -8,7 +8,7 @@ use triumvir_protocol::{Action, Decision, ParticipantKind, TxnId};
 
 use crate::driver::calls::{self, Done};
 use crate::resource::{Recovered, Registered, Resource, ResourceError, Unfinished};
-use crate::{Finding, Write};
+use crate::{Carrier, Finding, Write};
 
 /// The methods of [`Resource`], with boxed futures.
 pub(crate) trait AnyResource: Send + Sync {
@@ -27,6 +27,7 @@ pub(crate) trait AnyResource: Send + Sync {
     fn unclaimed(&self, txn: TxnId) -> BoxFuture<'_, Vec<String>>;
     fn recover(&self, live: Vec<Recovered>) -> BoxFuture<'_, Result<Option<Write>, ResourceError>>;
     fn holds_journal(&self) -> bool;
+    fn carrier(&self) -> Option<Arc<dyn Carrier>>;
     fn settles_in_parts(&self, txn: TxnId) -> bool;
     fn has_committed(&self, txn: TxnId) -> BoxFuture<'_, Result<Option<bool>, ResourceError>>;
     /// Prepares, commits, aborts, releases or cancels a branch.
@@ -98,6 +99,10 @@ impl<R: Resource> AnyResource for R {
 
     fn settles_in_parts(&self, txn: TxnId) -> bool {
         Resource::settles_in_parts(self, txn)
+    }
+
+    fn carrier(&self) -> Option<Arc<dyn Carrier>> {
+        Resource::carrier(self)
     }
 
     fn holds_journal(&self) -> bool {

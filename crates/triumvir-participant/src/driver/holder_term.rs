@@ -1,13 +1,13 @@
 //! What the driver does differently if the journal is in tables. Most ended branches are not in memory, and a former
 //! holder may have committed without a record.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use triumvir_protocol::{
-    Answer, BranchState, Decision, Force, HorizonNotice, Message, ParticipantOutputs, Request,
-    TxnId,
+    Answer, BranchState, Decision, Force, Horizon, HorizonNotice, Message, ParticipantOutputs,
+    Request, TxnId,
 };
 use triumvir_storage::StorageError;
 use triumvir_wire::ids;
@@ -127,42 +127,48 @@ impl Driver {
 
     /// Reads the rows that `input` is about, if they are not in memory. Nothing else happens meanwhile.
     pub(super) async fn load_for(&mut self, input: &Input) {
-        let wanted = self.wanted_by(input);
-        let Some(wanted) = wanted.filter(|_| follows("copy::read-ended")) else {
-            return;
+        let txns = match input {
+            _ if self.term.is_none() => return,
+            Input::Coordinator { requests, .. } => requests.iter().map(|(txn, ..)| *txn).collect(),
+            Input::Peer { messages, .. } => messages.iter().map(|(txn, ..)| *txn).collect(),
+            Input::Lost(asked) => {
+                let polled = asked.question.poll.iter();
+                polled
+                    .filter_map(|poll| ids::txn("txn", &poll.txn).ok())
+                    .collect()
+            }
+            _ => return,
         };
-        if let Err(error) = Box::pin(self.load(wanted)).await {
+        self.load_rows(txns).await;
+    }
+
+    /// The same for the rows of `txns`.
+    pub(super) async fn load_rows(&mut self, mut txns: Vec<TxnId>) {
+        let Some(term) = &self.term else { return };
+        txns.retain(|txn| *txn <= term.floor && !self.participant.branches().contains_key(txn));
+        if !txns.is_empty() {
+            txns.sort_unstable();
+            txns.dedup();
+            self.load_or_stop(Wanted::These(txns)).await;
+        }
+    }
+
+    /// The same for the rows that keep this participant from joining a cluster that was restored with `bound`.
+    pub(super) async fn load_above(&mut self, bound: Horizon) {
+        let has_rows = self.term.as_ref().is_some_and(|term| bound.0 < term.floor);
+        if has_rows && bound > self.joined.bound {
+            self.load_or_stop(Wanted::Above(bound.0)).await;
+        }
+    }
+
+    async fn load_or_stop(&mut self, wanted: Wanted) {
+        if follows("copy::read-ended")
+            && let Err(error) = Box::pin(self.load(wanted)).await
+        {
             // Without the rows, any answer could be wrong.
             self.submitter.fail(error);
             std::future::pending().await
         }
-    }
-
-    fn wanted_by(&self, input: &Input) -> Option<Wanted> {
-        let floor = self.term.as_ref()?.floor;
-        let lacks = |txn: &TxnId| *txn <= floor && !self.participant.branches().contains_key(txn);
-        let txns: BTreeSet<_> = match input {
-            Input::Join { since, .. } if *since > self.joined.bound && since.0 < floor => {
-                return Some(Wanted::Above(since.0));
-            }
-            Input::Coordinator { requests, .. } => requests
-                .iter()
-                .map(|(txn, ..)| *txn)
-                .filter(lacks)
-                .collect(),
-            Input::Peer { messages, .. } => messages
-                .iter()
-                .map(|(txn, ..)| *txn)
-                .filter(lacks)
-                .collect(),
-            Input::Lost(asked) => {
-                let polled = asked.question.poll.iter();
-                let polled = polled.filter_map(|poll| ids::txn("txn", &poll.txn).ok());
-                polled.filter(lacks).collect()
-            }
-            _ => return None,
-        };
-        (!txns.is_empty()).then(|| Wanted::These(txns.into_iter().collect()))
     }
 
     async fn load(&mut self, wanted: Wanted) -> Result<(), StorageError> {

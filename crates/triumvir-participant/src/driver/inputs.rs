@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use triumvir_protocol::{
-    Branch, Message, ParticipantId, ParticipantOutputs, ParticipantTimer, Source, TxnId,
+    Branch, Message, ParticipantId, ParticipantOutputs, ParticipantTimer, Request, Source, TxnId,
 };
 
 use super::Driver;
@@ -16,10 +16,34 @@ use crate::network::frames::Envelope;
 const RECONNECTED_MAX: Duration = Duration::from_millis(200);
 
 impl Driver {
+    /// Handles `input` as soon as the database has said what that needs.
+    pub(super) async fn take(&mut self, input: Input) {
+        match input {
+            Input::Join { since, reply } => {
+                let joined = match self.stop_carried(since).await {
+                    Ok(()) => {
+                        self.load_above(since).await;
+                        self.join(since)
+                    }
+                    refused => refused,
+                };
+                self.offer();
+                let _ = reply.send(joined);
+            }
+            input => {
+                if let Input::Lost(_) = input {
+                    self.take_over_all().await;
+                }
+                self.load_for(&input).await;
+                self.on_input(input);
+            }
+        }
+    }
+
     pub(super) fn on_input(&mut self, input: Input) {
         let mut out = ParticipantOutputs::default();
         match input {
-            Input::Join { since, reply } => drop(reply.send(self.join(since))),
+            Input::Join { .. } => unreachable!("`take` answers it"),
             Input::Lost(question) => self.answer_lost(*question),
             Input::Coordinator { since, .. }
                 if !self.participant.hears_replica(&self.joined, since) => {}
@@ -39,30 +63,30 @@ impl Driver {
                 urgent.into_iter().for_each(|txn| self.hurry(txn));
                 let branches = self.participant.branches();
                 let in_doubt = |txn: &TxnId| branches.get(txn).is_some_and(Branch::is_in_doubt);
-                let awaited = awaited.into_iter().filter(in_doubt);
-                self.awaited.extend(awaited.map(|txn| (txn, replica)));
+                let applying = awaited.iter().copied().filter(in_doubt);
+                self.awaited.extend(applying.map(|txn| (txn, replica)));
                 if epoch < self.participant.epoch() {
                     self.watch.late(replica, requests.len());
                 }
                 self.participant.on_epoch(epoch);
                 if let Some(notice) = horizon {
                     self.participant.on_horizon(&notice, &mut out);
+                    self.note_horizon(&notice);
                     if let Some(term) = &mut self.term {
                         term.notified(notice);
                     }
                 }
                 let source = Source::Replica(replica, epoch);
-                for (txn, digest, request) in requests {
-                    if !self.must_not_answer(txn, &request) {
-                        self.participant
-                            .handle_request(source, txn, digest, request, &mut out);
-                    }
+                for asked in requests {
+                    let is_awaited = asked.1.is_carried() && awaited.contains(&asked.0);
+                    self.request((source, is_awaited.then_some(replica)), asked, &mut out);
                 }
             }
             Input::Registered(registration) => {
                 self.registered = true;
                 let writes = self.submitter.writes();
                 self.calls.registered(registration, writes);
+                self.offer();
             }
             Input::SetDrained {
                 drained,
@@ -90,15 +114,12 @@ impl Driver {
         out: &mut ParticipantOutputs,
     ) {
         for (txn, digest, message) in messages {
-            if !self.may_answer(txn) || !self.participant.hears_peer(&self.joined, from, txn) {
+            if !self.participant.hears_peer(&self.joined, from, txn) {
                 continue;
             }
             match message {
-                Message::Request(request) if self.must_not_answer(txn, &request) => {}
                 Message::Request(request) => {
-                    let source = Source::Peer(from);
-                    self.participant
-                        .handle_request(source, txn, digest, request, out);
+                    self.request((Source::Peer(from), None), (txn, digest, request), out)
                 }
                 Message::Answer(answer) => {
                     self.participant
@@ -108,6 +129,12 @@ impl Driver {
                 Message::Inquiry(_) | Message::Visible => {}
             }
         }
+    }
+
+    /// Whether the core may get `request`.
+    pub(super) fn may_hear(&self, source: Source, txn: TxnId, request: &Request) -> bool {
+        let is_replica = matches!(source, Source::Replica(..));
+        (is_replica || self.may_answer(txn)) && !self.must_not_answer(txn, request)
     }
 
     /// Whether this participant may answer a peer's request about `txn`.

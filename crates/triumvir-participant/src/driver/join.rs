@@ -8,7 +8,7 @@ use triumvir_protocol::{
 };
 use triumvir_wire::v1;
 
-use super::Driver;
+use super::{Driver, Takeovers};
 use crate::Write;
 use crate::journal::JournalEntry;
 use crate::members::context::LostQuestion;
@@ -21,6 +21,7 @@ impl Driver {
             tracing::warn!(
                 "the cluster was restored after a loss: its former replicas are ignored from now on"
             );
+            self.carried.iter_mut().for_each(Takeovers::drop_requests);
             self.absorb(out, Some(self.write_joined()));
         }
         Ok(())
@@ -39,19 +40,23 @@ impl Driver {
         }
         let removed = question.removed.into_iter().map(ParticipantId);
         self.joined.removed.extend(removed);
+        self.carried.iter_mut().for_each(Takeovers::drop_requests);
         let mut out = ParticipantOutputs::default();
         if let Some(Ok((txn, digest, Request::Poll))) = question.poll.map(TryInto::try_into) {
             let source = Source::Replica(replica, Epoch::default());
-            self.participant
-                .handle_request(source, txn, digest, Request::Poll, &mut out);
+            self.request((source, None), (txn, digest, Request::Poll), &mut out);
         }
         let answer = out.send.pop();
         let answer =
             answer.and_then(|(_, txn, digest, answer)| (txn, digest, answer).try_into().ok());
+        let unrecorded = self
+            .carried
+            .as_ref()
+            .map_or(0, |it| it.count_up_to(self.joined.bound));
         let frame = v1::ParticipantFrame {
             lost: Some(v1::LostReport {
                 number: question.number,
-                in_doubt: self.participant.in_doubt_before(&self.joined),
+                in_doubt: self.participant.in_doubt_before(&self.joined) + unrecorded,
                 answer,
             }),
             ..v1::ParticipantFrame::default()

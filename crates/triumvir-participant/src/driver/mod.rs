@@ -7,6 +7,7 @@
 
 mod batch;
 pub(crate) mod calls;
+mod carried;
 pub(crate) mod erased;
 mod expired;
 mod holder_term;
@@ -37,6 +38,7 @@ use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
 use self::batch::{Batch, Submitter};
 use self::calls::{Calls, Done};
+pub(crate) use self::carried::Takeovers;
 use self::expired::Expired;
 pub(crate) use self::holder_term::HolderTerm;
 use self::memory::Memory;
@@ -91,6 +93,8 @@ pub(crate) struct Driver {
     traces: HashMap<TxnId, String, RandomState>,
     /// Set if the journal is in tables.
     term: Option<HolderTerm>,
+    /// Set if applications can carry their votes here.
+    carried: Option<Takeovers>,
 }
 
 impl Driver {
@@ -129,6 +133,7 @@ impl Driver {
             forbidden: HashMap::default(),
             traces: HashMap::default(),
             term: None,
+            carried: None,
         }
     }
 
@@ -141,9 +146,13 @@ impl Driver {
         }
     }
 
-    /// Says whether the journal is in tables.
-    pub(crate) fn with_term(self, term: Option<HolderTerm>) -> Self {
-        Self { term, ..self }
+    /// Says whether the journal is in tables, and whether applications can carry their votes.
+    pub(crate) fn with_term(self, term: Option<HolderTerm>, carried: Option<Takeovers>) -> Self {
+        Self {
+            term,
+            carried,
+            ..self
+        }
     }
 
     /// Says whether the runtime undoes the work that a crash leaves without a vote.
@@ -177,6 +186,7 @@ impl Driver {
                     self.on_timer(txn, timer);
                 }
                 Some(expired) = self.confirmations.recv() => self.on_confirmed(expired),
+                news = Takeovers::next(&mut self.carried) => self.on_news(news).await,
                 count = self.inbox.recv_many(&mut inputs, FRAMES_MAX), if !full => {
                     if count == 0 {
                         return; // All senders are gone.
@@ -189,8 +199,7 @@ impl Driver {
                 }
             }
             for input in inputs.drain(..) {
-                self.load_for(&input).await;
-                self.on_input(input);
+                self.take(input).await;
             }
             self.gather().await;
             self.submit();
@@ -239,8 +248,7 @@ impl Driver {
             let Ok(input) = self.inbox.try_recv() else {
                 return;
             };
-            self.load_for(&input).await;
-            self.on_input(input);
+            self.take(input).await;
         }
     }
 

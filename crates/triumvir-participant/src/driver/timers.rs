@@ -81,6 +81,16 @@ impl TimerQueue {
         }
     }
 
+    /// Lets the timers of a branch in doubt expire as if it had voted `age` earlier.
+    pub(super) fn advance(&mut self, txn: TxnId, age: Duration) {
+        for timer in [ParticipantTimer::Inquire, ParticipantTimer::Fence] {
+            if let Some(Entry { key: Some(key), .. }) = self.entries.get(&(txn, timer)) {
+                let left = self.queue.deadline(key) - Instant::now();
+                self.queue.reset(key, left.saturating_sub(age));
+            }
+        }
+    }
+
     /// Stops the given `timers` of `txn`, if they are running.
     pub(super) fn stop(&mut self, txn: TxnId, timers: &[ParticipantTimer]) {
         for &timer in timers {

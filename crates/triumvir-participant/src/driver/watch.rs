@@ -46,6 +46,7 @@ impl Watch {
         counter!("triumvir_participant_late_requests_total").increment(0);
         counter!("triumvir_participant_malformed_messages_total").increment(0);
         counter!("triumvir_participant_journal_reads_total").increment(0);
+        counter!("triumvir_participant_carried_takeovers_total").increment(0);
         Self {
             in_doubt: branches.map(|(txn, _)| txn).collect(),
             overdue: HashSet::new(),

@@ -52,6 +52,8 @@ pub(crate) enum JournalEntry {
     },
     /// The holder shows that it has the database's lock. It raises the journal's number. Only tables keep it.
     Proof,
+    /// Applications may carry their votes from now on, so earlier versions must refuse the journal. Only tables keep it.
+    CarriedVotes,
     /// Whether an operator has drained this participant, and the index of the cluster's order if there is one.
     Drained { drained: bool, order: Option<u64> },
     /// What this participant knows about the last restore.

@@ -13,6 +13,7 @@ use triumvir_protocol::{
 use triumvir_transport::Credentials;
 use triumvir_wire::v1;
 
+use crate::carried::OfferState;
 use crate::driver::erased::AnyResource;
 use crate::journal::seen::Seen;
 use crate::network::addresses::PeerAddresses;
@@ -127,6 +128,8 @@ pub(crate) struct Context {
     pub(crate) findings: watch::Sender<v1::Findings>,
     /// How applications recognise the store. Empty if they cannot.
     pub(crate) identity: watch::Sender<String>,
+    /// Whether they may carry its vote.
+    pub(crate) carried: OfferState,
 }
 
 impl Context {

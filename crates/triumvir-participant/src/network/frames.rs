@@ -98,6 +98,8 @@ pub(crate) struct Reports {
     pub(crate) findings: watch::Receiver<v1::Findings>,
     /// How applications recognise the store. Reported in the same way.
     pub(crate) identity: watch::Receiver<String>,
+    /// Whether they may carry its vote. Reported in the same way.
+    pub(crate) offer: watch::Receiver<Option<v1::CarriedOffer>>,
     /// Answers to the replica's questions.
     pub(crate) answers: mpsc::Receiver<v1::ParticipantFrame>,
     /// The journal's number is reported in each frame.
@@ -118,6 +120,7 @@ pub(crate) fn participant_frames(
             trouble,
             findings,
             identity,
+            offer,
             answers,
             rows,
         } = &mut reports;
@@ -128,6 +131,7 @@ pub(crate) fn participant_frames(
             frame.trouble = Some(trouble.borrow_and_update().clone());
             frame.findings = Some(findings.borrow_and_update().clone());
             frame.identity = Some(identity.borrow_and_update().clone());
+            frame.offer.clone_from(&offer.borrow_and_update());
         } else {
             tokio::select! {
                 messages = gather.next() => frame.messages = messages?,
@@ -143,6 +147,7 @@ pub(crate) fn participant_frames(
                 Ok(()) = identity.changed() => {
                     frame.identity = Some(identity.borrow_and_update().clone());
                 }
+                Ok(()) = offer.changed() => frame.offer.clone_from(&offer.borrow_and_update()),
                 Some(answer) = answers.recv() => frame = answer,
             }
         }

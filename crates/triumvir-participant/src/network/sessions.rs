@@ -260,6 +260,7 @@ async fn open(
         trouble: context.trouble.subscribe(),
         findings: context.findings.subscribe(),
         identity: context.identity.subscribe(),
+        offer: context.carried.offer.subscribe(),
         answers,
         rows: context.rows.clone(),
     };
@@ -333,6 +334,9 @@ async fn receive(
             None => {}
         }
         store::answer(context, &frame.unclaimed, answers);
+        if frame.may_carry {
+            store::update(&context.carried.may_carry, true);
+        }
         if frame.prove != 0 {
             store::prove(context, frame.prove, answers);
         }

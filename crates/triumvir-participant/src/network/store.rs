@@ -35,7 +35,7 @@ pub(crate) async fn watch(context: Arc<Context>) {
 }
 
 /// Returns whether the value has changed.
-fn update<T: PartialEq>(known: &watch::Sender<T>, now: T) -> bool {
+pub(crate) fn update<T: PartialEq>(known: &watch::Sender<T>, now: T) -> bool {
     known.send_if_modified(|known| {
         let changed = *known != now;
         *known = now;

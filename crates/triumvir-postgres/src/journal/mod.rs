@@ -3,7 +3,7 @@
 pub(crate) mod lacks;
 mod look;
 mod prepared;
-mod tables;
+pub(crate) mod tables;
 
 use std::time::Duration;
 

@@ -312,7 +312,7 @@ fn each<'r, R, T>(rows: &'r [R], column: impl Fn(&'r R) -> T) -> Vec<T> {
 
 /// A transaction id as a `uuid`.
 #[derive(Debug)]
-struct Id(TxnId);
+pub(crate) struct Id(pub(crate) TxnId);
 
 impl ToSql for Id {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {

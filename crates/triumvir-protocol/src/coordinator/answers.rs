@@ -123,7 +123,7 @@ impl InFlight {
         matches!(&self.state, InFlightState::Recorded { voters, .. } if voters.contains(&id))
     }
 
-    fn on_vote(
+    pub(super) fn on_vote(
         &mut self,
         txn: TxnId,
         from: ParticipantId,

@@ -60,14 +60,19 @@ impl InFlight {
         payloads: BTreeMap<ParticipantId, Payload>,
         age: TxnId,
     ) -> Self {
+        // Carried work has no results, so nobody needs to be asked for them.
+        let carried = terms
+            .participants
+            .iter()
+            .filter(|_| terms.digest.is_carried());
         Self {
+            results: carried.map(|id| (*id, Payload::from([]))).collect(),
             removed: decisions.removed_among(&terms.participants),
             terms,
             age,
             payloads,
             yes: BTreeSet::new(),
             read: BTreeSet::new(),
-            results: BTreeMap::new(),
             pending: None,
             state: InFlightState::Voting,
             callers: BTreeSet::new(),
@@ -172,6 +177,9 @@ impl InFlight {
         participant: ParticipantId,
         out: &mut CoordinatorOutputs,
     ) {
+        if self.awaits_application() {
+            return;
+        }
         let request = Request::CanCommit {
             terms: self.terms.clone(),
             payload: self.payloads.get(&participant).cloned(),
@@ -448,50 +456,5 @@ impl InFlight {
             self.results.clear();
         }
         out.timer(txn, CoordinatorTimer::Resend);
-    }
-
-    pub(super) fn reply_all(&mut self, txn: TxnId, reply: &Reply, out: &mut CoordinatorOutputs) {
-        for caller in std::mem::take(&mut self.callers) {
-            out.reply(caller, txn, reply.clone());
-        }
-    }
-
-    pub(super) fn answer_if_decided(&mut self, txn: TxnId, out: &mut CoordinatorOutputs) {
-        match &self.state {
-            InFlightState::Committed { .. } => self.answer_committed(txn, out),
-            InFlightState::Aborted { cause, .. } => {
-                let reply = Reply::Aborted(cause.clone());
-                self.reply_all(txn, &reply, out);
-            }
-            InFlightState::Voting | InFlightState::Recorded { .. } => {}
-        }
-    }
-
-    /// Answers the callers of a committed transaction. If only a former leader received some of the
-    /// results, first requests them again. If results are still missing when the resend timer
-    /// fires, [`on_resend`](Self::on_resend) answers without them.
-    pub(super) fn answer_committed(&mut self, txn: TxnId, out: &mut CoordinatorOutputs) {
-        if self.callers.is_empty() {
-            return;
-        }
-        let missing = |id: &&ParticipantId| !self.results.contains_key(id);
-        if self.terms.participants.iter().any(|id| missing(&id)) {
-            for &participant in self.terms.participants.iter().filter(missing) {
-                self.ask_vote(txn, participant, out);
-            }
-            out.timer(txn, CoordinatorTimer::Resend);
-        } else {
-            self.give_results(txn, out);
-        }
-    }
-
-    /// Answers the callers of a committed transaction with the results received so far.
-    pub(super) fn give_results(&mut self, txn: TxnId, out: &mut CoordinatorOutputs) {
-        if matches!(self.state, InFlightState::Committed { .. }) && !self.callers.is_empty() {
-            let reply = Reply::Committed {
-                results: self.results.clone(),
-            };
-            self.reply_all(txn, &reply, out);
-        }
     }
 }

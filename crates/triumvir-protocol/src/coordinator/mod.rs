@@ -3,12 +3,14 @@
 //! its state is rebuilt from the replicated state and the participants' messages.
 
 mod answers;
+mod carried;
 mod counts;
 mod horizon;
 mod in_flight;
 mod outputs;
 mod outside;
 mod removal;
+mod replies;
 mod sagas;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,6 +140,7 @@ impl Coordinator {
                 out.reply(caller, txn, Reply::IdInUse);
             }
             RecordState::Open(_) | RecordState::Absent => {
+                let (is_carried, is_proved) = (terms.digest.is_carried(), payloads.is_empty());
                 if let Some(transaction) = self.in_flight.get_mut(&txn) {
                     if transaction.terms.digest != terms.digest
                         && !self.rules.ignore_digest_in_commit()
@@ -158,6 +161,10 @@ impl Coordinator {
                     let mut transaction = InFlight::voting(decisions, terms, payloads, age);
                     transaction.callers.insert(caller);
                     self.begin(txn, transaction, out);
+                }
+                if is_carried && let Some(transaction) = self.in_flight.get_mut(&txn) {
+                    transaction.on_carried_request(txn, is_proved, out);
+                    self.recount(txn);
                 }
             }
         }
@@ -183,7 +190,10 @@ impl Coordinator {
                 }
             }
             RecordState::Absent => {
-                if self.in_flight.contains_key(&txn) {
+                if let Some(transaction) = self.in_flight.get_mut(&txn) {
+                    if decide && transaction.awaits_application() {
+                        transaction.propose_abort(txn, AbortReason::Decided, out);
+                    }
                     self.waiting_by_id.entry(txn).or_default().insert(caller);
                     self.close_for_asked(txn, out);
                 } else if decide {

@@ -1,6 +1,7 @@
 //! The participant's state machine. Each of its branches is a durable acceptor, as in Paxos.
 
 mod branch;
+mod carried;
 mod copies;
 mod fence;
 mod joined;
@@ -10,6 +11,7 @@ mod requests;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use branch::{Branch, BranchState};
+pub use carried::Fate;
 use fence::Round;
 pub use joined::{Joined, NotJoined};
 pub use outputs::{

@@ -88,9 +88,18 @@ pub(crate) struct Entry {
     pub(crate) span: Option<Span>,
     /// The caller's span, if it is sampled.
     pub(crate) trace: Option<TraceParent>,
+    /// Whether the application has carried proved votes.
+    pub(crate) is_carried: bool,
+    /// Why it has not, if it has said that.
+    pub(crate) not_carried: Box<str>,
 }
 
 impl Entry {
+    /// When its client could go on, if it is decided `now`. One that carries its votes does not wait for the decision.
+    pub(crate) fn answered(&self, now: Instant) -> Instant {
+        self.recorded.filter(|_| self.is_carried).unwrap_or(now)
+    }
+
     /// The milestones, each with its time.
     pub(crate) fn milestones(&self) -> impl Iterator<Item = (u64, &Milestone)> {
         self.events.iter().filter_map(|(at, event)| match event {
@@ -155,6 +164,15 @@ impl History {
         }
     }
 
+    /// Notes what a commit request has said about its votes.
+    pub(crate) fn set_path(&mut self, txn: TxnId, is_carried: bool, not_carried: Box<str>) {
+        let entry = self.entry(txn);
+        (entry.is_carried, entry.not_carried) = (is_carried, not_carried);
+        for branch in entry.branches.values_mut().filter(|_| is_carried) {
+            *branch = BranchProgress::Yes.max(*branch);
+        }
+    }
+
     /// Sets the caller's span, unless `txn` is decided or has one.
     pub(crate) fn set_trace(&mut self, txn: TxnId, trace: TraceParent) {
         if let Some(entry) = self.entries.get_mut(&txn)
@@ -203,7 +221,9 @@ impl History {
             Milestone::Prepared => entry.prepared = Some(now),
             Milestone::Recorded => entry.recorded = entry.recorded.or(Some(now)),
             Milestone::Decided(Decision::Commit, _) => {
-                let latency = entry.begun.map(|begun| (now - begun).as_micros());
+                let latency = entry
+                    .begun
+                    .map(|begun| (entry.answered(now) - begun).as_micros());
                 entry.latency_micros = latency.and_then(|micros| micros.try_into().ok());
             }
             Milestone::Voted(..) | Milestone::Decided(..) | Milestone::Ended => {}

@@ -190,8 +190,12 @@ fn decided(
         (Decision::Abort, _) if entry.was_aborted => {}
         _ => transactions_total(word, reason).increment(1),
     }
-    phase(&PHASES.ack, entry.recorded, Some(now));
-    phase(&PHASES.total, entry.begun, Some(now));
+    phase(
+        &PHASES.ack,
+        entry.recorded.filter(|_| !entry.is_carried),
+        Some(now),
+    );
+    phase(&PHASES.total, entry.begun, Some(entry.answered(now)));
     let since = |from: Option<Instant>| from.map(|from| (now - from).as_secs_f64() * 1e3);
     let total_millis = since(entry.begun);
     let (prepared_millis_ago, recorded_millis_ago) = (since(entry.prepared), since(entry.recorded));
@@ -219,7 +223,9 @@ fn logs_at_info(
     // Lock conflicts are normal on hot keys, and the client gets an error that names them.
     let routine = matches!(cause, Some(AbortCause::No(_, no)) if no.is_retryable());
     outcome == Decision::Abort && !routine
-        || entry.begun.is_some_and(|begun| begun.elapsed() >= slow)
+        || entry
+            .begun
+            .is_some_and(|begun| entry.answered(Instant::now()) - begun >= slow)
 }
 
 /// The metrics that every committed transaction updates, looked up only once. The recorder is installed

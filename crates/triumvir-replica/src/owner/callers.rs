@@ -29,6 +29,8 @@ pub(super) struct Callers {
     /// For each transaction in `applying`: the participants that have reported that readers see the commit.
     /// They report this before they confirm the commit, because the confirmation waits for the disk.
     visible: HashMap<TxnId, Vec<ParticipantId>>,
+    /// The callers in `waiting` for which the PreCommit record is enough.
+    recording: HashMap<TxnId, Vec<Caller>>,
 }
 
 #[derive(Debug)]
@@ -73,6 +75,20 @@ impl Callers {
         };
         self.waiting.insert(caller, waiting);
         caller
+    }
+
+    /// Notes that the PreCommit record is enough for `caller`.
+    pub(super) fn await_record(&mut self, caller: Caller, txn: TxnId) {
+        self.recording.entry(txn).or_default().push(caller);
+    }
+
+    /// Answers and returns the callers that have waited for that record.
+    pub(super) fn recorded(&mut self, txn: TxnId) -> Vec<Caller> {
+        let callers = self.recording.remove(&txn).unwrap_or_default();
+        for waiting in callers.iter().filter_map(|it| self.waiting.remove(it)) {
+            let _ = waiting.reply.send(Answered::Recorded);
+        }
+        callers
     }
 
     /// Whether a caller wants to wait until `txn` is applied. It may still be waiting for the decision.
@@ -192,6 +208,10 @@ impl Callers {
             .waiting
             .extract_if(|_, waiting| waiting.reply.is_closed());
         let gone: Vec<_> = gone.collect();
+        self.recording.retain(|_, callers| {
+            callers.retain(|caller| self.waiting.contains_key(caller));
+            !callers.is_empty()
+        });
         for (_, waiting) in gone.iter().filter(|(_, waiting)| waiting.applied) {
             self.settle_applied(waiting.txn);
         }
@@ -207,6 +227,7 @@ impl Callers {
         self.applying.clear();
         self.applying_callers = 0;
         self.visible.clear();
+        self.recording.clear();
     }
 
     pub(super) fn len(&self) -> usize {

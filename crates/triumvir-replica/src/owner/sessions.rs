@@ -1,6 +1,7 @@
 //! The participants' sessions: which participants are connected, and the messages that wait for them.
 //! Each round sends at most one frame to a participant, unless its messages exceed the frame's limits.
 
+mod carried;
 mod copies;
 mod frames;
 mod journals;
@@ -19,6 +20,7 @@ use triumvir_protocol::{
 };
 use triumvir_wire::{ApiError, Code, MemoryBudget, limits, v1};
 
+use self::carried::Deferred;
 use self::copies::Copies;
 use self::journals::Journals;
 use crate::state::input::{Hello, Opened, QueuedFrame, SessionRefused};
@@ -41,6 +43,10 @@ struct Session {
     findings: Vec<v1::Finding>,
     /// How applications recognise its store.
     identity: Option<String>,
+    /// `None` if it cannot take over carried branches.
+    offer: Option<v1::CarriedOffer>,
+    /// Whether its journal may get the format for them.
+    may_carry: bool,
     answers_unclaimed: bool,
     knows_restores: bool,
     proves: bool,
@@ -111,6 +117,7 @@ pub(crate) struct Sessions {
     started: Instant,
     /// The highest transaction of which each participant has said that something about it is on its disk.
     stored: BTreeMap<ParticipantId, TxnId>,
+    deferred: Deferred,
     pub(super) journals: Journals,
     pub(super) copies: Copies,
 }
@@ -135,6 +142,7 @@ impl Sessions {
             ended: BTreeMap::new(),
             started: Instant::now(),
             stored: BTreeMap::new(),
+            deferred: Deferred::default(),
             journals: Journals::default(),
             copies: Copies::default(),
         }
@@ -163,7 +171,10 @@ impl Sessions {
     ) -> Option<TxnId> {
         // Without the leader that has its answers, the records that wait for it still tell.
         let mut open = decisions.open().iter().rev();
-        let open = open.find(|(_, open)| open.voters.contains(&participant));
+        // A carried vote has no row until its branch is taken over.
+        let open = open.find(|(_, open)| {
+            !open.terms.digest.is_carried() && open.voters.contains(&participant)
+        });
         let open = open.map(|(txn, _)| *txn);
         let stored = self.stored.get(&participant).copied().max(open);
         stored.filter(|stored| newest.is_some_and(|newest| newest < *stored))
@@ -211,6 +222,8 @@ impl Sessions {
             trouble: None,
             findings: Vec::new(),
             identity: None,
+            offer: None,
+            may_carry: false,
             answers_unclaimed: hello.answers_unclaimed,
             knows_restores: hello.knows_restores,
             proves: hello.proves,

@@ -25,6 +25,10 @@ pub(crate) struct Commit {
     pub(crate) own_id: bool,
     /// The caller waits until the participants have applied the commit.
     pub(crate) applied: bool,
+    /// The caller carries the votes, and waits only for the PreCommit record.
+    pub(crate) recorded: bool,
+    /// Why it does not carry them. Empty if it has not said that.
+    pub(crate) not_carried: Box<str>,
     /// The caller's span, if it is sampled.
     pub(crate) trace: Option<TraceParent>,
     /// The request counts against the memory budget while it waits here, even if its caller has gone.

@@ -51,6 +51,8 @@ pub(crate) enum Answered {
     },
     /// Refused: too many records are open. No transaction was started.
     TooManyOpen,
+    /// The PreCommit record of a carried transaction is applied.
+    Recorded,
     /// Refused: the memory budget is used up. No transaction was started.
     MemoryBudget,
     /// Refused: the replica is draining. No transaction was started.
@@ -261,6 +263,8 @@ pub(crate) enum Report {
     Findings(Vec<v1::Finding>),
     /// How applications recognise its store.
     Identity(String),
+    /// Whether they may carry its vote.
+    Offer(Box<v1::CarriedOffer>),
     /// It has proved its lock, as it was asked to with this number.
     Proof(u64),
     /// What applications have prepared for this transaction without a vote.
@@ -276,6 +280,8 @@ pub(crate) struct Stores {
     pub(crate) away: std::collections::BTreeMap<String, String>,
     /// How applications recognise it.
     pub(crate) identities: std::collections::BTreeMap<String, String>,
+    /// How they carry its vote, or why they cannot.
+    pub(crate) offers: std::collections::BTreeMap<String, Result<v1::CarriedStatements, String>>,
 }
 
 /// Which transactions to list.
@@ -410,7 +416,11 @@ pub(crate) enum Input {
     /// Whom operators have shut out.
     ListRevocations(oneshot::Sender<v1::Revocations>),
     /// Tell what an application must know before it works in the participants' stores.
-    Stores { reply: oneshot::Sender<Stores> },
+    Stores {
+        /// The participants whose offers are wanted.
+        carried: Vec<String>,
+        reply: oneshot::Sender<Stores>,
+    },
     /// Describe one transaction.
     Describe {
         txn: TxnId,

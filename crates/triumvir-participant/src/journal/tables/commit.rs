@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use prost::Message as _;
-use triumvir_protocol::{Branch, BranchState, Horizon, LogMark, ParticipantId, TxnId};
+use triumvir_protocol::{Branch, BranchState, Horizon, LogMark, ParticipantId, TxnId, Voters};
 use triumvir_storage::{Row, StorageError, WriteBatch};
 use triumvir_wire::stored::encode_branch;
 use triumvir_wire::{RandomState, v1};
 
-use super::rows::{NUMBER, SEEN, own};
+use super::rows::{CARRIED_FORMAT, FORMAT, NUMBER, SEEN, own};
 use super::{BranchRow, Changes, StateRow};
 use crate::journal::in_redb::InRedb;
 use crate::journal::{Contents, Journal as _, JournalEntry};
@@ -78,6 +78,7 @@ impl Writing {
                 branch.take_if(|branch| branch.is_live());
             }
             JournalEntry::Proof => batch.proves = true,
+            JournalEntry::CarriedVotes => self.pending.push(own(FORMAT, CARRIED_FORMAT)),
             JournalEntry::Seen(mark) => (self.seen, batch.has_mark) = (encode_mark(mark), true),
             entry => {
                 match &entry {
@@ -166,9 +167,14 @@ impl Writing {
             let name = self.names.get(&id.0).cloned();
             name.unwrap_or_else(|| id.to_string()) + ","
         };
-        let at = match (old, branch.live()) {
+        // The first row of a carried commit has ended already.
+        let carried = Voters::of(branch.digest).map(Voters::terms);
+        let at = match (
+            old,
+            branch.live().map(|(terms, _)| terms).or(carried.as_ref()),
+        ) {
             (Some(old), _) => old.at.clone(),
-            (None, Some((terms, _))) => {
+            (None, Some(terms)) => {
                 let names: String = terms.participants.iter().map(name).collect();
                 format!(",{names}")
             }

@@ -1,7 +1,7 @@
 //! The [`Journal`] in tables. It knows which rows there are.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
@@ -29,11 +29,13 @@ pub(super) const DISK: &str = "id";
 pub(super) const HOLDER: &str = "holder";
 pub(super) const DEV: &str = "dev";
 pub(super) const CLUSTER: &str = "cluster";
-const FORMAT: &str = "format";
+pub(super) const FORMAT: &str = "format";
 pub(super) const NUMBER: &str = "number";
 pub(super) const SEEN: &str = "seen";
 
 const FORMAT_VERSION: &str = "1";
+/// The same tables, but prepared work may have a vote without a row. An earlier version would roll that back.
+pub(super) const CARRIED_FORMAT: &str = "2";
 /// Ended rows that are over stay for this time, unless there are more than [`KEPT_MAX`].
 const KEPT_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 const KEPT_MAX: u64 = 1_000_000;
@@ -50,6 +52,8 @@ pub(crate) struct Rows {
     pub(crate) registers_first: bool,
     /// The journal's number, as far as it is durable. Each ended row and each registration raises it.
     number: AtomicU64,
+    /// Whether the journal has [`CARRIED_FORMAT`], as far as that is durable.
+    has_carried_votes: AtomicBool,
     /// What is durable.
     known: Mutex<Known>,
     /// The latest notice that was submitted to the writer.
@@ -88,6 +92,9 @@ impl Rows {
             before_write: tables.before_write,
             registers_first: tables.registers_first,
             number: AtomicU64::new(stored.number()),
+            has_carried_votes: AtomicBool::new(
+                stored.own(FORMAT) == Some(CARRIED_FORMAT.as_bytes()),
+            ),
             known: Mutex::new(Known {
                 rows: live.clone().map(|row| (row.txn, row.clone())).collect(),
                 recent: VecDeque::new(),
@@ -121,6 +128,10 @@ impl Rows {
     /// The journal's number. It is durable, and counts every row whose write was answered.
     pub(crate) fn number(&self) -> u64 {
         self.number.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn has_carried_votes(&self) -> bool {
+        self.has_carried_votes.load(Ordering::Acquire)
     }
 
     /// Says what is over. Call it only after the horizon of `notice` was submitted to the writer.
@@ -208,10 +219,16 @@ impl Remote for Rows {
             changes.put_branches.clone(),
             changes.delete_branches.clone(),
         );
+        let carries = changes.put_state.iter().any(|row| {
+            row.part == OWN
+                && row.key == FORMAT.as_bytes()
+                && row.value == CARRIED_FORMAT.as_bytes()
+        });
         let (answer, durable) = oneshot::channel();
         let _ = self.jobs.send(Job::Write(changes, answer));
         block_on(durable).map_err(|_| term_ended())?;
         self.number.store(commit.number, Ordering::Release);
+        self.has_carried_votes.fetch_or(carries, Ordering::AcqRel);
         lock(&self.known).update(put, &deleted);
         if commit.registers {
             let _ = self.jobs.send(Job::Registered);
@@ -239,7 +256,10 @@ impl Known {
             .recent
             .drain(..self.recent.len().saturating_sub(RECENT_MAX))
         {
-            self.rows.remove(&txn);
+            // A carried branch can replace the ended one of other content.
+            if self.rows.get(&txn).is_some_and(|row| row.ended.is_some()) {
+                self.rows.remove(&txn);
+            }
             self.floor = self.floor.max(txn);
         }
     }
@@ -263,7 +283,7 @@ fn identity(stored: &Stored, cluster: &str) -> Result<(u128, Vec<StateRow>), Tab
         ];
         return Ok((disk, rows));
     }
-    if text(FORMAT) != FORMAT_VERSION {
+    if ![FORMAT_VERSION, CARRIED_FORMAT].contains(&&*text(FORMAT)) {
         return Err(TablesError::Format(text(FORMAT)));
     }
     if text(CLUSTER) != cluster {

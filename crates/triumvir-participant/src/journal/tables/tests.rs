@@ -366,7 +366,7 @@ fn the_journal_of_another_cluster_or_a_later_version_is_refused() {
         .lock()
         .unwrap()
         .state
-        .insert(("journal".to_owned(), b"format".into()), b"2".into());
+        .insert(("journal".to_owned(), b"format".into()), b"3".into());
     assert!(matches!(
         HolderTerm::begin(&memory, "shop"),
         Err(TablesError::Format(_))

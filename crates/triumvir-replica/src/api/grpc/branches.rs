@@ -15,7 +15,14 @@ impl Branches for Service {
         request: Request<v1::BeginRequest>,
     ) -> Result<Response<v1::BeginResponse>, Status> {
         let asked = request.into_inner();
-        let begun = Self::begin(self, None, asked.participants, asked.commit_follows).await?;
+        let begun = Self::begin(
+            self,
+            None,
+            asked.participants,
+            asked.commit_follows,
+            asked.carries,
+        )
+        .await?;
         Ok(Response::new(v1::BeginResponse {
             txn: ids::txn_bytes(begun.id),
             participants: begun.participants.into_iter().map(statements).collect(),
@@ -47,6 +54,8 @@ fn statements(participant: Participant) -> v1::BranchStatements {
         branch,
         part,
         identity,
+        carried,
+        not_carried,
         ..
     } = participant;
     let payload = part.map(|part| json!({"prepared": part["prepared"]}).to_string());
@@ -61,5 +70,7 @@ fn statements(participant: Participant) -> v1::BranchStatements {
         payload: payload.unwrap_or_default().into(),
         identity_query,
         identity,
+        carried,
+        not_carried: not_carried.unwrap_or_default(),
     }
 }

@@ -247,7 +247,8 @@ impl ParticipantsService {
         let proof = (frame.proof != 0).then_some(Report::Proof(frame.proof));
         let findings = frame.findings.map(|all| Report::Findings(all.findings));
         let identity = frame.identity.map(Report::Identity);
-        let reports = [drained, trouble, findings, identity, lost, proof];
+        let offer = frame.offer.map(Box::new).map(Report::Offer);
+        let reports = [drained, trouble, findings, identity, offer, lost, proof];
         let reports = reports.into_iter().flatten();
         for report in reports.chain(unclaimed) {
             let input = Input::Report {

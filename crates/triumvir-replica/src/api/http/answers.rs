@@ -24,7 +24,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
-/// A committed transaction.
+/// A committed transaction, or one that its application may commit now.
 #[derive(Serialize)]
 pub(super) struct Committed {
     id: String,
@@ -61,6 +61,10 @@ pub(super) struct Transaction {
     age_millis: u64,
     participants: Vec<Part>,
     events: Vec<Event>,
+    /// Whether the application has carried the votes.
+    carried: bool,
+    /// Why it has not, if it has said that.
+    not_carried: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -141,6 +145,7 @@ pub(super) fn committed(
     check_ended_as_decided(&response.ended_otherwise)?;
     let outcome = response.outcome.unwrap_or_default();
     match outcome.decision() {
+        _ if response.recorded => {}
         v1::Decision::Commit => {}
         v1::Decision::Abort => return Err(Problem::aborted(cause(outcome.cause))),
         v1::Decision::Unspecified => return Err(ApiError::from(Code::OutcomeUnknown).into()),
@@ -156,7 +161,11 @@ pub(super) fn committed(
     };
     let committed = Committed {
         id: id(&response.txn),
-        outcome: "committed",
+        outcome: if response.recorded {
+            "recorded"
+        } else {
+            "committed"
+        },
         applying: response.applying,
         results: response.results.into_iter().map(json).collect(),
         next: next.map(Into::into),
@@ -227,6 +236,8 @@ pub(super) fn described(description: v1::TransactionDescription) -> Json<Transac
         age_millis: description.age_millis,
         participants,
         events: description.timeline.into_iter().map(event).collect(),
+        carried: description.carried,
+        not_carried: Some(description.not_carried).filter(|why| !why.is_empty()),
     };
     Json(StatusCode::OK, described)
 }

@@ -28,6 +28,14 @@ pub(super) struct Begin {
     pub(super) commit_follows: bool,
 }
 
+/// Its query parameters. Earlier versions ignore them, as they do not with fields of the body.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Abilities {
+    /// Whether the application can carry votes.
+    pub(super) carries: bool,
+}
+
 /// The body of an abort.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -67,6 +75,9 @@ struct Commit<'a> {
     #[serde(default)]
     outside: Vec<String>,
     step: Option<Fields<Step>>,
+    carried: Option<Fields<v1::CarriedVotes>>,
+    #[serde(default)]
+    not_carried: String,
 }
 
 #[derive(Deserialize)]
@@ -81,6 +92,7 @@ enum Mode {
 enum Wait {
     Applied,
     Decided,
+    Recorded,
 }
 
 /// A struct that must be a JSON object. serde alone would also fill it from an array.
@@ -169,6 +181,7 @@ pub(super) fn commit(
     };
     let wait = match read.wait {
         Some(Wait::Decided) => v1::Wait::Decided,
+        Some(Wait::Recorded) => v1::Wait::Recorded,
         Some(Wait::Applied) | None => v1::Wait::Applied,
     };
     let request = v1::CommitRequest {
@@ -182,6 +195,8 @@ pub(super) fn commit(
         wait: wait.into(),
         trace_parent: String::new(),
         own_id: false,
+        carried: read.carried.map(|Fields(votes)| votes),
+        not_carried: read.not_carried,
     };
     Ok((request, read.outside, read.step.map(|Fields(step)| step)))
 }

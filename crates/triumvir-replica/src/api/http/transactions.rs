@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
@@ -54,10 +55,12 @@ impl Api {
 /// Creates a transaction id. The cluster does not store it before the commit request.
 pub(super) async fn begin(
     State(api): State<Api>,
+    query: Result<Query<requests::Abilities>, QueryRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Begun>, Problem> {
     let body = api.body(&headers, body).await?;
+    let Query(can) = query.map_err(|error| Problem::malformed(error.body_text()))?;
     let asked: requests::Begin = requests::optional(&body)?;
     let txn = asked
         .id
@@ -66,7 +69,7 @@ pub(super) async fn begin(
         .transpose()?;
     let begun = api
         .service
-        .begin(txn, asked.participants, asked.commit_follows)
+        .begin(txn, asked.participants, asked.commit_follows, can.carries)
         .await;
     let begun = begun.map_err(|failure| match failure.code {
         Code::ParticipantAway => Problem::from(failure).next(PREPARE_NOTHING),
@@ -152,7 +155,7 @@ pub(super) async fn describe(
 pub(super) async fn list(
     State(api): State<Api>,
     Extension(origin): Extension<Origin>,
-    query: Result<Query<requests::List>, axum::extract::rejection::QueryRejection>,
+    query: Result<Query<requests::List>, QueryRejection>,
 ) -> Result<impl IntoResponse, Problem> {
     let Query(asked) = query.map_err(|error| Problem::malformed(error.body_text()))?;
     let limit = asked.limit.unwrap_or_default();

@@ -21,6 +21,10 @@ pub(crate) fn commit(
         txn: ids::txn_bytes(txn),
         ..v1::CommitResponse::default()
     };
+    if matches!(answered, Answered::Recorded) {
+        response.recorded = true;
+        return Ok(response);
+    }
     let (outcome, results) = match transaction_result(names, txn, answered)? {
         TransactionResult::Committed {
             mut results,
@@ -164,6 +168,7 @@ fn transaction_result(
                 )
             }
         }),
+        Answered::Recorded => Err(ApiError::from(Code::OutcomeUnknown)),
         Answered::TooManyOpen => Err(ApiError::from(Code::TooManyOpen)),
         Answered::MemoryBudget => Err(ApiError::from(Code::MemoryBudget)),
         Answered::Refused(error) => Err(error),

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use triumvir_protocol::{ParticipantKind, TxnId};
 use triumvir_wire::document::branch::{self, Branch};
 use triumvir_wire::document::prepared::{self, COMMIT_FOLLOWS};
-use triumvir_wire::{ApiError, Code};
+use triumvir_wire::{ApiError, Code, v1};
 
 use super::Service;
 use crate::named_ids;
@@ -48,6 +48,12 @@ pub(crate) struct Participant {
     pub(crate) part: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) identity: Option<Identity>,
+    /// How to carry the vote, if the application has asked for that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) carried: Option<v1::CarriedStatements>,
+    /// Why it cannot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) not_carried: Option<String>,
 }
 
 /// How an application finds out whether its connection leads to a participant's database.
@@ -69,6 +75,7 @@ impl Service {
         txn: Option<TxnId>,
         names: Vec<String>,
         commit_follows: bool,
+        carries: bool,
     ) -> Result<Begun, ApiError> {
         let max = self.shared.config.participants_max;
         if names.len() > max {
@@ -83,7 +90,7 @@ impl Service {
             }
         };
         let directory = self.directory(&names).await;
-        let stores = self.stores(&names).await;
+        let stores = self.stores(&names, carries).await;
         let participant = |name: String| {
             let unknown = || ApiError::new(Code::UnknownParticipant, format!("{name:?}"));
             let kind = directory.kind(&name).ok_or_else(unknown)?;
@@ -95,7 +102,12 @@ impl Service {
                 ));
             }
             let identity = stores.identities.get(&name).cloned();
-            Ok(branch_at(name, kind, txn, commit_follows, identity))
+            let offer = stores.offers.get(&name).cloned();
+            Ok(Participant {
+                carried: offer.clone().and_then(Result::ok),
+                not_carried: offer.and_then(Result::err),
+                ..branch_at(name, kind, txn, commit_follows, identity)
+            })
         };
         let view = self.shared.view();
         Ok(Begun {
@@ -124,11 +136,15 @@ impl Service {
     }
 
     /// What is known about the stores of `names`. Each replica has a session with each participant.
-    async fn stores(&self, names: &[String]) -> Stores {
+    async fn stores(&self, names: &[String], carries: bool) -> Stores {
         if names.is_empty() {
             return Stores::default();
         }
-        let stores = self.shared.ask(|reply| Input::Stores { reply }).await;
+        let carried = if carries { names.to_vec() } else { Vec::new() };
+        let stores = self
+            .shared
+            .ask(|reply| Input::Stores { carried, reply })
+            .await;
         stores.unwrap_or_default()
     }
 }
@@ -174,5 +190,7 @@ fn branch_at(
         kind: kind.name.to_string(),
         prepare,
         branch,
+        carried: None,
+        not_carried: None,
     }
 }

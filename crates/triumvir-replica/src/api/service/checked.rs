@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 
 use prost::Message as _;
-use triumvir_protocol::{Mode, ParticipantId, Payload, Submission, Terms, TxnId};
+use triumvir_protocol::{Mode, ParticipantId, Payload, Submission, Terms, TxnId, Voters};
 use triumvir_wire::{ApiError, Applied, Code, WireError, document, ids, message, v1};
 
 use crate::Config;
 use crate::state::trace_parent::TraceParent;
 use crate::state::view::Directory;
 use crate::time::clock::ClusterClock;
+
+/// How many characters of `not_carried` are kept.
+const REASON_MAX: usize = 256;
 
 /// A request with valid content. The leader still has to look up its participants.
 #[derive(Clone, Debug)]
@@ -24,6 +27,11 @@ pub(super) struct Checked {
     parts: Vec<(String, Payload)>,
     /// The caller waits until the participants have applied the commit.
     pub(super) applied: bool,
+    /// The caller waits only for the PreCommit record.
+    pub(super) recorded: bool,
+    /// The databases whose votes the caller carries, and whether these are proved.
+    carried: Option<(Voters, bool)>,
+    pub(super) not_carried: Box<str>,
     /// The caller's span, if it is sampled.
     pub(super) trace: Option<TraceParent>,
 }
@@ -59,7 +67,19 @@ impl Checked {
             v1::Mode::Unspecified => message::mode("mode", request.mode)?,
         };
         let parts = parts(&request.parts, config)?;
+        let carried = request
+            .carried
+            .as_ref()
+            .map(|votes| carried(votes, mode))
+            .transpose()?;
         let applied = match request.wait() {
+            v1::Wait::Recorded if matches!(carried, Some((_, true))) => false,
+            v1::Wait::Recorded => {
+                return Err(ApiError::new(
+                    Code::Malformed,
+                    "only proved votes can wait for the record",
+                ));
+            }
             v1::Wait::Applied => true,
             v1::Wait::Decided => false,
             v1::Wait::Unspecified if request.wait == 0 => false,
@@ -75,6 +95,14 @@ impl Checked {
             mode,
             parts,
             applied,
+            recorded: request.wait() == v1::Wait::Recorded,
+            carried,
+            not_carried: request
+                .not_carried
+                .chars()
+                .filter(|it| !it.is_control())
+                .take(REASON_MAX)
+                .collect(),
             trace: TraceParent::sampled(&request.trace_parent),
         })
     }
@@ -94,6 +122,9 @@ impl Checked {
     pub(super) fn resolve(&self, directory: &Directory) -> Result<Option<Resolved>, ApiError> {
         if self.parts.is_empty() {
             return Ok(None);
+        }
+        if let Some((voters, is_proved)) = self.carried {
+            return self.resolve_carried(directory, voters, is_proved).map(Some);
         }
         let find = |(name, payload): &(String, Payload)| match directory.id(name) {
             Some(id) => {
@@ -119,6 +150,38 @@ impl Checked {
         };
         Ok(Some(Resolved { submission, order }))
     }
+
+    /// The work names its voters by their ids, so it belongs to those, even if another participant has a name by now.
+    fn resolve_carried(
+        &self,
+        directory: &Directory,
+        voters: Voters,
+        is_proved: bool,
+    ) -> Result<Resolved, ApiError> {
+        let find = |(name, payload): &(String, Payload)| {
+            let is_named =
+                |id: &ParticipantId| directory.known_name(*id).is_some_and(|own| *own == **name);
+            Some((voters.participants().find(is_named)?, payload.clone()))
+        };
+        let parts: Option<Vec<_>> = self.parts.iter().map(find).collect();
+        let Some(parts) = parts.filter(|parts| parts.len() == voters.participants().count()) else {
+            return Err(match directory.restored.covers(self.txn) {
+                true => ApiError::from(Code::IdExpired),
+                false => ApiError::new(
+                    Code::Malformed,
+                    "`carried.voters` are not the participants of `parts`",
+                ),
+            });
+        };
+        let submission = Submission {
+            txn: self.txn,
+            terms: voters.terms(),
+            payloads: parts.iter().filter(|_| !is_proved).cloned().collect(),
+            age: self.age,
+        };
+        let order = parts.iter().map(|(id, _)| *id).collect();
+        Ok(Resolved { submission, order })
+    }
 }
 
 /// Refuses an id whose timestamp is too far ahead of the cluster's time.
@@ -134,6 +197,15 @@ pub(super) fn check_not_ahead(
         return Err(ApiError::new(Code::IdAhead, detail));
     }
     Ok(())
+}
+
+fn carried(votes: &v1::CarriedVotes, mode: Mode) -> Result<(Voters, bool), ApiError> {
+    let detail = "`carried` needs three-phase mode, and the digits of one to three voters in ascending order";
+    let voters = Voters::parse(&votes.voters).filter(|_| mode == Mode::ThreePhase);
+    Ok((
+        voters.ok_or_else(|| ApiError::new(Code::Malformed, detail))?,
+        votes.proved,
+    ))
 }
 
 fn parts(parts: &[v1::Part], config: &Config) -> Result<Vec<(String, Payload)>, ApiError> {

@@ -41,6 +41,19 @@ impl Service {
         if request.parts.is_empty() && outside.is_empty() && result.is_none() {
             return Err(ApiError::from(Code::NoParticipants));
         }
+        if request.carried.is_some() {
+            if !outside.is_empty() || result.is_some() {
+                let detail = "`carried` goes with neither outside resources nor a step";
+                return Err(ApiError::new(Code::Malformed, detail));
+            }
+            // Otherwise each participant checks this when it votes.
+            if let Some(client) = call.origin.identity() {
+                request
+                    .parts
+                    .iter()
+                    .try_for_each(|part| client.check_use(&part.participant))?;
+            }
+        }
         let leads = shared.view.borrow().leading.is_some();
         if shared.shutdown.is_draining() && !leads && !call.is_forwarded() {
             return Err(ApiError::from(Code::Draining));
@@ -103,6 +116,8 @@ impl Service {
                 submission,
                 own_id: checked.own_id,
                 applied: checked.applied,
+                recorded: checked.recorded,
+                not_carried: checked.not_carried.clone(),
                 trace: checked.trace,
                 _charge: charge.clone(),
                 origin: origin.clone(),

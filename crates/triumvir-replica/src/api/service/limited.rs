@@ -85,6 +85,7 @@ impl Answer for v1::TransactionDescription {
         let is_foreign = |branch: &v1::Branch| caller.0.check_use(&branch.participant).is_err();
         if caller.hide_reason(&mut self.outcome) || self.branches.iter().any(is_foreign) {
             self.timeline.clear();
+            self.not_carried.clear();
         }
         Ok(())
     }

@@ -65,6 +65,11 @@ impl Holds {
         }
     }
 
+    /// Whether commits are held back now.
+    pub(crate) fn stands(&self) -> bool {
+        self.current.is_some()
+    }
+
     /// Drops all callers. A dropped reply channel means that this replica no longer leads.
     pub(crate) fn drop_calls(&mut self) {
         self.current = None;

@@ -37,6 +37,7 @@ impl Session {
             unclaimed: self.unclaimed.drain(..).map(ids::txn_bytes).collect(),
             lost: std::mem::take(&mut self.lost),
             prove: std::mem::take(&mut self.prove),
+            may_carry: self.may_carry,
             ..v1::CoordinatorFrame::default()
         };
         let lost = header.decisions.past().bound;

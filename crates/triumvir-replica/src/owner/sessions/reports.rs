@@ -102,7 +102,7 @@ fn checked(mut findings: Vec<v1::Finding>) -> Vec<v1::Finding> {
     findings.into_iter().take(FINDINGS_MAX).map(check).collect()
 }
 
-fn tidy(text: &str) -> String {
+pub(super) fn tidy(text: &str) -> String {
     Record::cut(text).replace(char::is_control, " ")
 }
 

@@ -52,14 +52,7 @@ impl Owner {
         } = out;
         self.propose_timeless(propose);
         for (to, txn, digest, request) in send {
-            let commits = matches!(
-                request,
-                Request::DoCommit
-                    | Request::Accept {
-                        value: Decision::Commit,
-                        ..
-                    }
-            );
+            let commits = request.commits();
             let awaited = commits && self.callers.await_applied(txn);
             let client = match &request {
                 Request::CanCommit { .. } => self
@@ -75,7 +68,15 @@ impl Owner {
                 trace: trace.filter(|_| matches!(request, Request::CanCommit { .. })),
                 ..(txn, digest, request).into()
             };
-            self.sessions.send(to, outgoing);
+            let is_in_flight = || {
+                self.role
+                    .coordinator()
+                    .is_some_and(|it| it.phase(txn).is_some())
+            };
+            match commits && digest.is_carried() && !awaited && is_in_flight() {
+                true => self.sessions.defer(to, outgoing),
+                false => self.sessions.send(to, outgoing),
+            }
         }
         if let Role::Leading(leading) = &mut self.role {
             for (txn, timer) in timers {
@@ -212,9 +213,13 @@ impl Owner {
             }
             match message {
                 Message::Answer(answer) if leads => {
-                    if let Answer::Yes { .. } | Answer::Ack { .. } | Answer::Committed { .. } =
-                        answer
-                    {
+                    let is_stored = match answer {
+                        Answer::Yes { .. } | Answer::Committed { .. } => true,
+                        // The commit of carried work can be durable before its first row.
+                        Answer::Ack { .. } => !digest.is_carried(),
+                        _ => false,
+                    };
+                    if is_stored {
                         self.sessions.note_stored(from, txn);
                     }
                     self.memory.note_results(&answer);

@@ -71,7 +71,7 @@ impl Owner {
             Input::ReadCommits { after, reply } => {
                 _ = reply.send(read_commits(cx.decisions, after))
             }
-            Input::Stores { reply } => drop(reply.send(away::stores(cx))),
+            Input::Stores { carried, reply } => drop(reply.send(away::stores(cx, &carried))),
             Input::Status { reply } => drop(reply.send(self.replica_status())),
             Input::Open {
                 hello,
@@ -139,6 +139,7 @@ impl Owner {
             Report::Trouble(why) => self.sessions.report_trouble(participant, why),
             Report::Findings(findings) => self.sessions.report_findings(participant, findings),
             Report::Identity(identity) => self.sessions.report_identity(participant, identity),
+            Report::Offer(offer) => self.sessions.report_offer(participant, *offer),
             Report::Proof(proof) => {
                 let (parts, cx) = &mut self.parts();
                 parts.contests.on_proof(cx, participant, proof);
@@ -290,7 +291,11 @@ impl Owner {
         if let Some(client) = client {
             self.limited_clients.insert(txn, client);
         }
+        let is_proved = terms.digest.is_carried() && submission.payloads.is_empty();
         let caller = self.callers.enter(txn, applied, reply);
+        if call.recorded {
+            self.callers.await_record(caller, txn);
+        }
         if let Role::Leading(leading) = &mut self.role {
             let mut out = CoordinatorOutputs::default();
             leading
@@ -300,7 +305,9 @@ impl Owner {
         }
         if self.history.get(txn).is_some() {
             self.history.set_terms(txn, &terms);
+            self.history.set_path(txn, is_proved, call.not_carried);
         }
+        self.answer_recorded(txn);
         if let Some(trace) = trace {
             self.history.set_trace(txn, trace);
         }
@@ -319,6 +326,11 @@ impl Owner {
     fn commit_refusal(&mut self, submission: &Submission) -> Option<Answered> {
         if self.is_known(submission.txn) {
             return (!self.admits_caller()).then_some(Answered::Crowded);
+        }
+        if submission.terms.digest.is_carried()
+            && let Some(refusal) = self.carried_refusal(&submission.terms)
+        {
+            return Some(refusal);
         }
         if self.is_draining() {
             Some(Answered::Draining)

@@ -108,6 +108,8 @@ impl Owner {
             branches: self.branches(txn, &branches),
             timeline: timeline(&self.directory, &entry),
             digest: digest.map(ids::digest_bytes).unwrap_or_default(),
+            carried: digest.is_some_and(|it| it.is_carried()) && entry.not_carried.is_empty(),
+            not_carried: entry.not_carried.to_string(),
             age_millis: self.clock.millis().saturating_sub(txn.millis()),
             attempt_millis: until.map_or(0, |until| until.saturating_sub(self.clock.saga_millis())),
         }

@@ -2,6 +2,7 @@
 //! and ticks to the coordinator and to the parts.
 
 mod access;
+mod carried;
 mod coordinate;
 mod inputs;
 mod inspect;
@@ -112,6 +113,7 @@ enum Wake {
     Proposed(Proposed),
     Timer(TxnId, CoordinatorTimer),
     Hold,
+    Deferred,
     Tick,
 }
 
@@ -203,6 +205,7 @@ impl Owner {
             () = self.election.next() => Wake::Leadership,
             (txn, timer) = self.role.next_timer() => Wake::Timer(txn, timer),
             () = self.parts.holds.next() => Wake::Hold,
+            () = self.sessions.deferred_are_due() => Wake::Deferred,
             _ = tick.tick() => Wake::Tick,
             input = self.channels.inbox.recv() => Wake::Input(input),
         }
@@ -217,6 +220,7 @@ impl Owner {
             Wake::Proposed(proposed) => self.on_proposed(proposed),
             Wake::Timer(txn, timer) => self.on_timer(txn, timer),
             Wake::Hold => self.advance_holds(),
+            Wake::Deferred => self.sessions.send_deferred(self.role.coordinator()),
             Wake::Tick => {
                 self.stop_if_superseded()?;
                 self.on_tick();
@@ -263,6 +267,9 @@ impl Owner {
         self.advance_lineage();
         self.advance_sagas();
         self.advance_holds();
+        if self.parts.holds.stands() || self.is_draining() {
+            self.sessions.send_deferred(self.role.coordinator());
+        }
         let (parts, cx) = &mut self.parts();
         parts.contests.advance(cx);
         parts.journal_orders.advance(cx);
@@ -335,6 +342,7 @@ impl Owner {
             self.parts.lineage.on_leader();
         }
         self.publish_membership();
+        self.sessions.permit_offers(&self.decisions);
         let journals = &self.sessions.journals;
         if self.role.epoch().is_some()
             && self.proposals.is_idle()

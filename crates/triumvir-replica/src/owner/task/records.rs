@@ -173,6 +173,7 @@ impl Owner {
         });
         self.tidy_timers(txn);
         self.broadcast_applied_outcome(txn);
+        self.answer_recorded(txn);
         self.answer_applied(txn);
         let (parts, cx) = &mut self.parts();
         parts.abort_notices.on_applied(cx, txn);

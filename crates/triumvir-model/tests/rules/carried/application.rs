@@ -1,0 +1,244 @@
+//! What the application does, and its sessions in the databases. It can pause for ever between any two steps.
+
+use triumvir_protocol::Decision::{Abort, Commit};
+
+use super::bounds::{Bounds, Event, Kind, Rule, when};
+use super::state::{Acceptance, Key, Session, State, Unconfirmed, Vote, Work};
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Move {
+    SendsProved,
+    SendsUnproved,
+    GivesUp,
+    ReportsAtRecord,
+}
+
+pub(crate) const MOVES: [Move; 4] = [
+    Move::SendsProved,
+    Move::SendsUnproved,
+    Move::GivesUp,
+    Move::ReportsAtRecord,
+];
+
+/// What happens in one database. A statement is unconfirmed if its wait for the standby server is cancelled.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Statement {
+    InsertsMarker,
+    Prepares,
+    PreparesUnconfirmed,
+    PreparesInClone,
+    FailsToPrepare,
+    SeesLock,
+    BeginsAcceptance,
+    Accepts,
+    AcceptsUnconfirmed,
+    Commits,
+    CommitsUnconfirmed,
+    RollsBack,
+    SessionEnds,
+    FailsOver,
+}
+
+pub(crate) const STATEMENTS: [Statement; 14] = [
+    Statement::InsertsMarker,
+    Statement::Prepares,
+    Statement::PreparesUnconfirmed,
+    Statement::PreparesInClone,
+    Statement::FailsToPrepare,
+    Statement::SeesLock,
+    Statement::BeginsAcceptance,
+    Statement::Accepts,
+    Statement::AcceptsUnconfirmed,
+    Statement::Commits,
+    Statement::CommitsUnconfirmed,
+    Statement::RollsBack,
+    Statement::SessionEnds,
+    Statement::FailsOver,
+];
+
+impl Bounds {
+    pub(crate) fn application(&self, state: &mut State, step: Move) -> Option<()> {
+        let own = state.application;
+        match step {
+            Move::SendsProved => {
+                when(own.is_preparing() && self.all(state, |site| site.vote == Vote::Proved))?;
+                state.application.has_sent_proved = true;
+            }
+            // A PREPARE that was not answered may still be on its way, so this request can come before it.
+            Move::SendsUnproved => {
+                when(match self.without {
+                    None => own.is_preparing(),
+                    // No other counterexample needs this request, and the search is faster without it.
+                    Some(rule) => rule == Rule::OneRequest && own.has_sent_proved,
+                })?;
+                state.application.has_sent_unproved = true;
+            }
+            Move::GivesUp => {
+                when(own.is_preparing() || self.breaks(Rule::GiveUpBeforeRequest))?;
+                state.application.has_given_up = true;
+            }
+            Move::ReportsAtRecord => {
+                when(self.breaks(Rule::ReportAfterCommit) && self.may_accept(state))?;
+                state.application.has_reported = true;
+            }
+        }
+        for site in &mut state.sites {
+            site.vote = Vote::Unproved;
+        }
+        Some(())
+    }
+
+    pub(crate) fn database(&self, state: &mut State, at: usize, step: Statement) -> Option<()> {
+        match step {
+            Statement::InsertsMarker
+            | Statement::Prepares
+            | Statement::PreparesUnconfirmed
+            | Statement::PreparesInClone
+            | Statement::FailsToPrepare => self.prepare(state, at, step)?,
+            Statement::SeesLock => self.see_lock(state, at)?,
+            Statement::BeginsAcceptance => self.begin_acceptance(state, at)?,
+            Statement::Accepts => self.insert_acceptance(state, at, true)?,
+            Statement::AcceptsUnconfirmed => self.insert_acceptance(state, at, false)?,
+            Statement::Commits => self.commit(state, at, true)?,
+            Statement::CommitsUnconfirmed => self.commit(state, at, false)?,
+            Statement::RollsBack => {
+                when(state.application.has_given_up || self.tells_aborted(state))?;
+                state.sites[at].end_work(Abort);
+            }
+            Statement::SessionEnds => state.sites[at].end_session(),
+            Statement::FailsOver => self.fail_over(state, at)?,
+        }
+        Some(())
+    }
+
+    fn prepare(&self, state: &mut State, at: usize, step: Statement) -> Option<()> {
+        let site = &mut state.sites[at];
+        when(site.work == Work::Open)?;
+        let mut vote = match site.vote {
+            Vote::SawLock => Vote::Proved,
+            _ if self.breaks(Rule::LockAfterPrepare) => Vote::Unproved,
+            _ => Vote::Prepared,
+        };
+        let is_proof = match step {
+            Statement::InsertsMarker => {
+                when(site.key == Key::Free)?;
+                site.holds_key = true;
+                return Some(());
+            }
+            // The participant's own database never gets this work.
+            Statement::PreparesInClone => {
+                when(self.has(Event::Clone) && !site.holds_key)?;
+                site.end_session();
+                vote = Vote::Proved;
+                self.breaks(Rule::SeeLock)
+            }
+            Statement::FailsToPrepare => {
+                when(site.holds_key)?;
+                site.end_session();
+                self.breaks(Rule::CleanPrepare)
+            }
+            _ => {
+                let is_clean = step == Statement::Prepares;
+                when(is_clean || self.has(Event::Failover))?;
+                when(site.holds_key || self.kinds[at] == Kind::Row)?;
+                site.work = Work::Prepared;
+                if self.kinds[at] == Kind::Row {
+                    site.session = Session::Gone;
+                }
+                if !is_clean {
+                    site.unconfirmed = Unconfirmed::Prepare;
+                }
+                (site.holds_key || self.breaks(Rule::Marker))
+                    && (is_clean || self.breaks(Rule::VoteWithoutStandby))
+            }
+        };
+        if is_proof && state.application.is_preparing() {
+            site.vote = vote;
+        }
+        Some(())
+    }
+
+    fn see_lock(&self, state: &mut State, at: usize) -> Option<()> {
+        let site = &mut state.sites[at];
+        when(state.application.is_preparing() && self.has_lock(site))?;
+        site.vote = match (site.vote, site.work) {
+            (Vote::Prepared, _) => Vote::Proved,
+            (_, Work::Open) if self.breaks(Rule::LockAfterPrepare) => Vote::SawLock,
+            _ => return None,
+        };
+        Some(())
+    }
+
+    /// The answer to the application's request may be of any age.
+    fn may_accept(&self, state: &State) -> bool {
+        state.application.has_sent_proved
+            && (state.cluster.values[0].is_some() || self.breaks(Rule::WaitForRecord))
+    }
+
+    /// The insert takes the key, and then checks the work. These are one step, because nobody else can use a key that is held.
+    fn begin_acceptance(&self, state: &mut State, at: usize) -> Option<()> {
+        when(self.kinds[at] == Kind::Row && self.may_accept(state))?;
+        when(!state.application.has_accepted)?;
+        let site = &mut state.sites[at];
+        when(site.work == Work::Prepared || self.breaks(Rule::AcceptChecksWork))?;
+        if self.breaks(Rule::KeyBeforeCheck) {
+            state.application.checked = u8::try_from(at).ok();
+        } else {
+            when(site.acceptance == Acceptance::Free)?;
+            site.acceptance = Acceptance::Held;
+        }
+        Some(())
+    }
+
+    /// The insert commits. The application has then accepted commit at the ballot 0.
+    fn insert_acceptance(&self, state: &mut State, at: usize, is_clean: bool) -> Option<()> {
+        let (own, site) = (&mut state.application, &mut state.sites[at]);
+        let is_checked = own.checked.map(usize::from) == Some(at);
+        when(
+            site.acceptance == Acceptance::Held
+                || is_checked && site.acceptance == Acceptance::Free,
+        )?;
+        when(is_clean || self.has(Event::Failover) && self.breaks(Rule::AcceptWithoutStandby))?;
+        (site.acceptance, own.has_accepted) = (Acceptance::Accepted, true);
+        if !is_clean {
+            site.unconfirmed = Unconfirmed::Acceptance;
+        }
+        Some(())
+    }
+
+    /// If all databases are of the session kind, this is the acceptance.
+    fn commit(&self, state: &mut State, at: usize, is_clean: bool) -> Option<()> {
+        when(self.may_accept(state))?;
+        let (own, site) = (&mut state.application, &mut state.sites[at]);
+        when(site.work == Work::Prepared && (is_clean || self.has(Event::Failover)))?;
+        if self.kinds.contains(&Kind::Row) {
+            when(own.has_accepted || self.breaks(Rule::AcceptBeforeCommit))?;
+        }
+        if self.kinds[at] == Kind::Session {
+            when(site.session != Session::Gone || self.breaks(Rule::SameSession))?;
+            when(is_clean || self.breaks(Rule::CommitWithoutStandby))?;
+        }
+        site.end_work(Commit);
+        if !is_clean {
+            site.unconfirmed = Unconfirmed::Commit;
+        }
+        own.has_reported = true;
+        Some(())
+    }
+
+    fn fail_over(&self, state: &mut State, at: usize) -> Option<()> {
+        when(self.has(Event::Failover))?;
+        let site = &mut state.sites[at];
+        match std::mem::take(&mut site.unconfirmed) {
+            Unconfirmed::Nothing => {}
+            Unconfirmed::Prepare => site.end_work(Abort),
+            Unconfirmed::Acceptance => site.acceptance = Acceptance::Free,
+            Unconfirmed::Commit => {
+                (site.work, site.holds_key, site.key) = (Work::Prepared, true, Key::Free);
+            }
+        }
+        site.end_session();
+        site.change_holder();
+        Some(())
+    }
+}

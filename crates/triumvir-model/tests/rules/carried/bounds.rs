@@ -1,0 +1,184 @@
+//! What a run of the model of carried votes includes, and which rule it breaks.
+
+use super::state::{Ballot, Site, State};
+
+/// The rules, each of which is a switch. The numbers are those of the files `v01_…` in `testdata/`.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Rule {
+    /// Rule 1: a vote is proved only if the work has inserted a marker under the transaction's id. That is the branch's YES.
+    Marker,
+    /// Rule 2: a PREPARE that was cancelled, has warned, or was not answered proves no vote.
+    CleanPrepare,
+    /// Rule 3: a vote is proved only if the application has seen the lock of the accepted holder. A clone lacks that lock.
+    SeeLock,
+    /// Rule 3: it looks for that lock after the PREPARE.
+    LockAfterPrepare,
+    /// Rule 4: the statements of a proved vote assert that the database has no synchronous standby server.
+    VoteWithoutStandby,
+    /// Rule 4: so does the insert of an acceptance row.
+    AcceptWithoutStandby,
+    /// Rule 4: so does the commit in a database of the session kind.
+    CommitWithoutStandby,
+    /// Rule 5: the application sends a proved or an unproved request, and never both for one id.
+    OneRequest,
+    /// Rule 6: a leader asks for votes only on an unproved request. It never adopts the transaction.
+    NoAdoption,
+    /// Rule 7: the application rolls back only before it has sent a request, or after the cluster has answered *aborted*.
+    GiveUpBeforeRequest,
+    /// Rule 8: it accepts and commits only after a proved request, and after the PreCommit record is applied.
+    WaitForRecord,
+    /// Rule 9: in a database of the session kind, it commits only on the session that has prepared.
+    SameSession,
+    /// Rule 10: if any database is of the row kind, it commits only after it has inserted an acceptance row in one of these.
+    AcceptBeforeCommit,
+    /// Rule 11: that insert fails unless the work there is still prepared.
+    AcceptChecksWork,
+    /// Rule 11: it checks that while it holds the key.
+    KeyBeforeCheck,
+    /// Rule 12: the application reports the commit after a commit of a branch has succeeded, or on the cluster's word.
+    ReportAfterCommit,
+    /// Rule 13: the leader records no PreCommit during a hold.
+    HoldStopsRecord,
+    /// Rule 13: a hold begins only when the holders have reported all earlier commits.
+    HoldAwaitsMarkers,
+    /// Rule 14: in a database of the session kind, a holder ends the application's session before it takes a branch over.
+    EndSession,
+    /// Rule 14: it looks at the branch only when that session is gone.
+    AwaitSessionEnd,
+    /// Rule 15: in a database of the row kind, it puts a claim under the key of the acceptance before it writes its row.
+    Claim,
+    /// Rule 15: if the application's row has that key, the branch is pre-committed.
+    AcceptanceDecides,
+    /// Rule 16: a holder takes over old prepared work also while no replica answers.
+    TakeOverUnasked,
+    /// Rule 17: it writes to the journal before it reports a marker, because a new standby server may lack that commit.
+    WriteBeforeAnswer,
+    /// Rule 18: except to an unproved request, it answers NO only after it has committed a tombstone under the marker's key.
+    Tombstone,
+    /// Rule 18: the same holds for FORGOTTEN, because a branch without a row may be open and committed.
+    TombstoneBeforeForgotten,
+    /// Rule 19: it rolls back prepared work whose row in the journal says aborted, without asking the cluster.
+    RefusalEndsWork,
+    /// Rule 20: it deletes markers, tombstones, acceptance rows and claims only when the id is over.
+    KeysUntilOver,
+    /// Rule 20: it also keeps them while the journal has a live row.
+    KeysUntilRowEnds,
+    /// Rule 21: the search for orphans commits only if the cluster says that this content is committed.
+    OrphanChecksContent,
+    /// Rule 21: it rolls back only if the cluster has recorded abort, and not on the answer *expired*.
+    OrphanSparesExpired,
+    /// Rule 22: a live or aborted row of other content is no reason to answer NO. An aborted one counts as no row.
+    RivalIsNoAnswer,
+    /// Rule 22: a holder that refuses other content does not roll back the carried work.
+    RivalSparesWork,
+    /// Rule 23: while a takeover runs, the holder ignores the requests for other content.
+    TakeoverIgnoresRival,
+    /// Rule 23: while a branch of other content is live, it ignores the requests for the carried content.
+    LiveRivalStays,
+    /// Rule 24: it never replaces the row of other content that has committed, and a database never votes READ.
+    CommittedRivalStays,
+    /// Rule 24: that row proves that the carried content is aborted, so the holder answers NO and rolls the work back.
+    CommittedRivalEndsWork,
+    /// Rule 25: a holder that joins a restored cluster does not roll back carried work that has no row.
+    JoinSparesWork,
+    /// Rule 26: it drops the lock that the applications of the former cluster look for.
+    JoinDropsLock,
+    /// Rule 26: it does so before it lists anything.
+    DropBeforeList,
+    /// Rule 27: it does not join with prepared work or a committed marker above the bound.
+    JoinChecksBound,
+    /// Rule 27: it lists the prepared work before the markers.
+    WorkBeforeMarkers,
+    /// Rule 28: its word that nothing is in doubt counts prepared work that has no row.
+    SettledCountsWork,
+    /// Rule 28: that word also counts a takeover that has not yet written its row.
+    SettledCountsTakeover,
+    /// Rule 28: the holder commits a write between its look and that word.
+    WriteBeforeSettled,
+}
+
+/// How the application accepts commit in a database.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Kind {
+    /// It commits on the session that has prepared, as in MariaDB.
+    Session,
+    /// It inserts an acceptance row, and can then commit on any session, as in PostgreSQL.
+    Row,
+}
+
+/// What can happen beside lost sessions, lost messages, and changes of the holder.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Event {
+    /// A database gets a synchronous standby server at any time. Waits for that server are cancelled, and it takes over.
+    Failover,
+    /// The application works in a clone of a database.
+    Clone,
+    /// The horizon passes the id.
+    Horizon,
+    Hold,
+    /// Somebody sends an ordinary commit request with the same id.
+    Rival,
+    /// The cluster is restored, and the former one goes on.
+    Restore,
+    /// The same, with a bound below the id.
+    RestoreBelowId,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bounds {
+    /// The rule that is switched off.
+    pub(crate) without: Option<Rule>,
+    /// The participants, all of which are databases.
+    pub(crate) kinds: &'static [Kind],
+    pub(crate) ballot_max: Ballot,
+    pub(crate) events: &'static [Event],
+    /// What is down while the others try to finish. It is `None` in the run itself.
+    pub(crate) outage: Option<Outage>,
+}
+
+/// What is down beside the application.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Outage {
+    Nothing,
+    Cluster,
+    Site(usize),
+}
+
+/// For `?`: the step is possible only under this condition.
+pub(crate) fn when(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+impl Bounds {
+    pub(crate) fn breaks(&self, rule: Rule) -> bool {
+        self.without == Some(rule)
+    }
+
+    pub(crate) fn has(&self, event: Event) -> bool {
+        self.events.contains(&event)
+    }
+
+    pub(crate) fn sites(&self) -> std::ops::Range<usize> {
+        0..self.kinds.len()
+    }
+
+    pub(crate) fn is_up(&self, at: usize) -> bool {
+        self.outage != Some(Outage::Site(at))
+    }
+
+    pub(crate) fn is_cluster_up(&self) -> bool {
+        self.outage != Some(Outage::Cluster)
+    }
+
+    /// Whether all participants are up, and have this property.
+    pub(crate) fn all(&self, state: &State, has: impl Fn(&Site) -> bool) -> bool {
+        self.sites()
+            .all(|at| self.is_up(at) && has(&state.sites[at]))
+    }
+
+    /// Whether a participant that is up has this property.
+    pub(crate) fn any(&self, state: &State, has: impl Fn(&Site) -> bool) -> bool {
+        self.sites()
+            .any(|at| self.is_up(at) && has(&state.sites[at]))
+    }
+}

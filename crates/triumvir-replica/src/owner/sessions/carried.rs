@@ -1,0 +1,111 @@
+//! What the sessions do for applications that carry their votes. See docs/internals/carried-votes.md.
+
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep_until;
+use triumvir_protocol::{Coordinator, Decisions, ParticipantId, Voters};
+use triumvir_wire::document::carried;
+use triumvir_wire::versions::CARRIED_LEVEL;
+use triumvir_wire::{ids, v1};
+
+use super::reports::tidy;
+use super::{Outgoing, Sessions};
+
+/// For so long, the requests to commit gather. Meanwhile the applications commit, and one query finds all their markers.
+const GATHER: Duration = Duration::from_millis(50);
+
+/// Within this time, each copy announces itself to a replica that has started.
+const ANNOUNCED: Duration = Duration::from_millis(3500);
+
+/// Requests for which no client waits.
+#[derive(Debug, Default)]
+pub(super) struct Deferred {
+    requests: Vec<(ParticipantId, Outgoing)>,
+    until: Option<tokio::time::Instant>,
+}
+
+impl Sessions {
+    /// Like [`send`](Self::send), a moment later.
+    pub(in crate::owner) fn defer(&mut self, participant: ParticipantId, request: Outgoing) {
+        self.deferred.requests.push((participant, request));
+        let until = || tokio::time::Instant::now() + GATHER;
+        self.deferred.until.get_or_insert_with(until);
+    }
+
+    /// Returns when the deferred requests are due.
+    pub(in crate::owner) fn deferred_are_due(&self) -> impl Future<Output = ()> + use<> {
+        let until = self.deferred.until;
+        async move {
+            match until {
+                Some(until) => sleep_until(until).await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Sends the deferred requests whose answers are still missing.
+    pub(in crate::owner) fn send_deferred(&mut self, coordinator: Option<&Coordinator>) {
+        for (to, request) in std::mem::take(&mut self.deferred).requests {
+            let missing = coordinator.and_then(|leading| leading.waiting_for(request.txn));
+            if missing.is_some_and(|missing| missing.contains(&to)) {
+                self.send(to, request);
+            }
+        }
+    }
+
+    pub(crate) fn report_offer(&mut self, participant: ParticipantId, offer: v1::CarriedOffer) {
+        if let Some(session) = self.sessions.get_mut(&participant) {
+            session.offer = Some(offer);
+        }
+    }
+
+    /// Tells each holder when no earlier version is left that would have to follow it.
+    pub(in crate::owner) fn permit_offers(&mut self, decisions: &Decisions) {
+        if decisions.feature_level() < CARRIED_LEVEL || self.started.elapsed() < ANNOUNCED {
+            return;
+        }
+        let waiting = self.sessions.iter_mut();
+        for (id, session) in waiting.filter(|(_, it)| it.offer.is_some() && !it.may_carry) {
+            let name = decisions.participants().get(id).map_or("", |it| &it.name);
+            let copies = self.copies.said(name, Instant::now());
+            session.may_carry =
+                !copies.is_empty() && copies.iter().all(|it| it.takes_carried_votes);
+            self.due.extend(session.may_carry.then_some(*id));
+        }
+    }
+
+    /// How an application carries the vote of `participant`, or why it cannot.
+    pub(crate) fn offer(
+        &self,
+        decisions: &Decisions,
+        participant: ParticipantId,
+    ) -> Result<v1::CarriedStatements, String> {
+        let known = decisions.participants().get(&participant);
+        let known = known.ok_or("it is not registered")?;
+        let session = self
+            .sessions
+            .get(&participant)
+            .ok_or("its adapter is not connected")?;
+        let offer = session
+            .offer
+            .as_ref()
+            .ok_or("its adapter has a data directory, or is of an earlier version")?;
+
+        if offer.lock == 0 {
+            return Err(tidy(&offer.why_not));
+        }
+        let restored = ids::horizon("restored", &offer.restored).unwrap_or_default();
+        if restored != decisions.past().restored {
+            return Err("its adapter has joined a later restore of the cluster".to_owned());
+        }
+        let voter = Voters::digits(participant).ok_or("its id is too high")?;
+        match &*known.kind.name {
+            _ if offer.schema.contains('{') => {
+                Err("the name of its journal's schema has a brace".to_owned())
+            }
+            "postgres" => Ok(carried::postgres(&known.name, voter, offer)),
+            "mariadb" => Ok(carried::mariadb(&known.name, voter, offer)),
+            _ => Err("it is no database".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The commit requests of applications that carry their votes. See docs/internals/carried-votes.md.
+
+use triumvir_protocol::{RecordState, Terms, TxnId};
+use triumvir_wire::versions::CARRIED_LEVEL;
+use triumvir_wire::{ApiError, Code};
+
+use super::Owner;
+use crate::state::input::Answered;
+
+impl Owner {
+    /// Refuses votes for which no replica can have made an offer. Nobody would confirm their commit.
+    pub(super) fn carried_refusal(&self, terms: &Terms) -> Option<Answered> {
+        let decisions = &self.decisions;
+        let takes_them = |id| {
+            let known = decisions.participants().get(id);
+            decisions.journals().contains_key(id)
+                && known.is_some_and(|it| !it.kind.prepare.is_empty())
+        };
+        let is_possible =
+            decisions.feature_level() >= CARRIED_LEVEL && terms.participants.iter().all(takes_them);
+        let detail = "`carried` names a participant whose votes cannot be carried";
+        (!is_possible).then(|| Answered::Refused(ApiError::new(Code::Malformed, detail)))
+    }
+
+    /// Answers the callers that wait only for the record of `txn`, if it is applied. The coordinator has refused those
+    /// with other content.
+    pub(super) fn answer_recorded(&mut self, txn: TxnId) {
+        if let RecordState::Open(_) = self.decisions.record_state(txn) {
+            for caller in self.callers.recorded(txn) {
+                self.role.leave(caller, txn);
+            }
+        }
+    }
+}

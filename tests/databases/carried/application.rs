@@ -1,0 +1,168 @@
+//! An application that carries its votes one step at a time, with the cluster's statements.
+
+use anyhow::ensure;
+use triumvir_client::{
+    Applied, Branch, Client, CommitError, Committed, Transaction, TxnId, draw_txn, prepared,
+};
+use triumvir_tests::{PARTICIPANTS, wait};
+use triumvir_wire::v1::{CarriedStatements, CarriedVotes};
+
+use super::rig::{Kind, Rig, Session};
+
+/// Each is named after what is done when it has succeeded.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Step {
+    OneVote,
+    Votes,
+    Record,
+    Acceptance,
+    OneCommit,
+    Commits,
+}
+
+pub(super) const STEPS: [Step; 6] = [
+    Step::OneVote,
+    Step::Votes,
+    Step::Record,
+    Step::Acceptance,
+    Step::OneCommit,
+    Step::Commits,
+];
+
+pub(super) struct Application {
+    pub(super) txn: TxnId,
+    client: Client,
+    pub(super) sessions: Vec<Session>,
+    offers: Vec<CarriedStatements>,
+    /// The last step that has succeeded.
+    pub(super) done: Option<Step>,
+}
+
+impl Application {
+    /// Does the work in both databases.
+    pub(super) async fn begin(rig: &Rig, offers: Vec<CarriedStatements>) -> anyhow::Result<Self> {
+        let (txn, mut sessions) = (draw_txn(), Vec::new());
+        for (at, url) in rig.urls.iter().enumerate() {
+            let first = match rig.kinds[at] {
+                Kind::Postgres => "BEGIN".to_owned(),
+                Kind::Mariadb => Branch::mysql(PARTICIPANTS[at], txn).first.join("; "),
+            };
+            let mut session = Session::open(url).await?;
+            session
+                .run(&format!("{first}; insert into done values ('{txn}')"))
+                .await?;
+            sessions.push(session);
+        }
+        let client = rig.system.client.clone();
+        Ok(Self {
+            txn,
+            client,
+            sessions,
+            offers,
+            done: None,
+        })
+    }
+
+    /// An application that has come as far as `last`. On a busy machine, the adapters may take earlier ones for dead.
+    pub(super) async fn at(rig: &Rig, last: Step) -> anyhow::Result<Self> {
+        let attempt = async || {
+            let mut application = Self::begin(rig, rig.wait_offers().await?).await?;
+            let went = application.go_to(last).await;
+            if went.is_err() {
+                application.sessions.clear();
+                rig.wait_end(application.txn).await?;
+            }
+            Ok(went.map(|()| application))
+        };
+        wait(&format!("an application at {last:?}"), attempt).await
+    }
+
+    fn voters(&self) -> String {
+        let mut voters: Vec<_> = self.offers.iter().map(|offer| &*offer.voter).collect();
+        voters.sort_unstable();
+        voters.concat()
+    }
+
+    /// Sends a group of the statements for the participant `at`, in one message.
+    pub(super) async fn send(
+        &mut self,
+        at: usize,
+        group: fn(&CarriedStatements) -> String,
+    ) -> anyhow::Result<String> {
+        let statements = group(&self.offers[at]).replace("{txn}", &self.txn.to_string());
+        let statements = statements.replace("{voters}", &self.voters());
+        self.sessions[at].run(&statements).await
+    }
+
+    pub(super) async fn vote(&mut self, at: usize) -> anyhow::Result<String> {
+        self.send(at, |offer| offer.vote.join("; ")).await
+    }
+
+    /// Takes the steps that are left up to `last`, and stops at the first failure.
+    pub(super) async fn go_to(&mut self, last: Step) -> anyhow::Result<()> {
+        let done = self.done;
+        for step in STEPS
+            .into_iter()
+            .filter(|step| Some(*step) > done && *step <= last)
+        {
+            let accepting = self
+                .offers
+                .iter()
+                .position(|offer| !offer.accept.is_empty());
+            match (step, accepting) {
+                (Step::OneVote, _) => self.vote(0).await?,
+                (Step::Votes, _) => self.vote(1).await?,
+                (Step::Record, _) => {
+                    let recorded = self
+                        .client
+                        .record_votes(self.request(true), (self.txn, self.txn))
+                        .await;
+                    ensure!(recorded == Applied::Applied, "{recorded:?}");
+                    String::new()
+                }
+                (Step::Acceptance, Some(at)) => self.send(at, |offer| offer.accept.clone()).await?,
+                (Step::Acceptance, None) => String::new(),
+                // The database that has not accepted is the harder case.
+                (Step::OneCommit, _) => self.send(1, |offer| offer.commit.join("; ")).await?,
+                (Step::Commits, _) => self.send(0, |offer| offer.commit.join("; ")).await?,
+            };
+            self.done = Some(step);
+        }
+        Ok(())
+    }
+
+    /// Whether the commit is chosen because of its own statements.
+    pub(super) fn has_accepted(&self) -> bool {
+        let has_row = self.offers.iter().any(|offer| !offer.accept.is_empty());
+        self.done
+            >= Some(if has_row {
+                Step::Acceptance
+            } else {
+                Step::OneCommit
+            })
+    }
+
+    pub(super) fn request(&self, proved: bool) -> Transaction {
+        let [orders, stock] = PARTICIPANTS;
+        let request = self
+            .client
+            .transaction()
+            .id(self.txn)
+            .at(orders, prepared())
+            .at(stock, prepared());
+        let why = if proved { "" } else { "it is a test" };
+        request.votes(
+            Some(CarriedVotes {
+                voters: self.voters(),
+                proved,
+            }),
+            why.to_owned(),
+        )
+    }
+
+    /// Leaves the rest to the adapters, and waits until they have applied it.
+    pub(super) async fn hand_over(&mut self, proved: bool) -> Result<Committed, CommitError> {
+        self.sessions.clear();
+        self.request(proved).commit().await
+    }
+}
