@@ -39,6 +39,7 @@ macro_rules! in_each_pair {
 in_each_pair! {
     an_application_may_stop_at_each_step
     the_last_replica_finishes_what_all_have_voted_on
+    a_new_holder_finishes_what_has_no_row
     a_restored_cluster_contradicts_no_commit
     a_hold_and_a_rival_see_no_half
 }
@@ -151,6 +152,21 @@ async fn the_last_replica_finishes_what_all_have_voted_on(kinds: [Kind; 2]) -> a
             "{step:?}: {outcome:?}"
         );
     }
+    Ok(())
+}
+
+/// Proves: a journal that lacks the row of an open record is not taken for an old copy, if that vote was carried.
+async fn a_new_holder_finishes_what_has_no_row(kinds: [Kind; 2]) -> anyhow::Result<()> {
+    let mut rig = Rig::open(kinds, Setup::production()).await?;
+    let earlier = Application::at(&rig, Step::Commits).await?;
+    rig.system.wait_state(earlier.txn, State::Ended).await?;
+    let application = Application::at(&rig, Step::Record).await?;
+    // Usually, no holder has taken its branch over yet.
+    rig.system.cluster.kill_all(&replicas()).await?;
+    rig.system.restart_missing().await?;
+    rig.wait_end(application.txn).await?;
+    let next = Application::at(&rig, Step::Commits).await?;
+    ensure!(rig.wait_end(next.txn).await?);
     Ok(())
 }
 

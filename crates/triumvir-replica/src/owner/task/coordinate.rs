@@ -213,13 +213,7 @@ impl Owner {
             }
             match message {
                 Message::Answer(answer) if leads => {
-                    let is_stored = match answer {
-                        Answer::Yes { .. } | Answer::Committed { .. } => true,
-                        // The commit of carried work can be durable before its first row.
-                        Answer::Ack { .. } => !digest.is_carried(),
-                        _ => false,
-                    };
-                    if is_stored {
+                    if proves_row(&answer, digest) {
                         self.sessions.note_stored(from, txn);
                     }
                     self.memory.note_results(&answer);
@@ -263,5 +257,15 @@ impl Owner {
                 Message::Answer(_) | Message::Inquiry(_) | Message::Request(_) => {}
             }
         }
+    }
+}
+
+/// Whether the participant that gives this answer has a durable row for the transaction.
+fn proves_row(answer: &Answer, digest: Digest) -> bool {
+    match answer {
+        Answer::Yes { .. } | Answer::Committed { .. } => true,
+        // The commit of carried work can be durable before its first row.
+        Answer::Ack { .. } => !digest.is_carried(),
+        _ => false,
     }
 }
