@@ -59,11 +59,8 @@ func (p postgres) first() (first []string) {
 }
 
 func (p postgres) guards() (first []string) {
-	backend := "pg_backend_pid()"
-	if p.commits != nil {
-		backend += "::text" // Without the cast, the planner parses and inlines the operator's function each time.
-	}
-	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || "+backend+")::int")
+	// Without the cast to text, the planner parses and inlines the operator's function each time.
+	first = append(first, "DECLARE "+p.guard()+" CURSOR WITH HOLD FOR SELECT ('"+guardText+", backend ' || pg_backend_pid()::text)::int")
 	if p.IsLocal {
 		return append(first, fmt.Sprintf(localTimeout, p.StepTimeout.Milliseconds()))
 	}

@@ -266,7 +266,7 @@ export class Postgres extends Branch {
   /** COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails. */
   private declaration(): string {
     this.isGuarded = true;
-    return `DECLARE ${this.guard} CURSOR WITH HOLD FOR SELECT ('${GUARD_TEXT}, backend ' || pg_backend_pid())::int`;
+    return `DECLARE ${this.guard} CURSOR WITH HOLD FOR SELECT ('${GUARD_TEXT}, backend ' || pg_backend_pid()::text)::int`;
   }
 
   /** Whether a SET TRANSACTION comes in time, and does not lower the level. */

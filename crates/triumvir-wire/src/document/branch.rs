@@ -78,7 +78,7 @@ impl Branch {
         // COMMIT evaluates a holdable cursor, and this one fails. With the backend's number, it does not fail earlier.
         let declare = format!(
             "DECLARE {guard} CURSOR WITH HOLD FOR \
-             SELECT ('COMMIT inside a distributed transaction, backend ' || pg_backend_pid())::int"
+             SELECT ('COMMIT inside a distributed transaction, backend ' || pg_backend_pid()::text)::int"
         );
         Self {
             first: vec![declare],

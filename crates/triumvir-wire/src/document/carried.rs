@@ -66,9 +66,10 @@ pub fn postgres(participant: &str, voter: String, offer: &CarriedOffer) -> Carri
         )
     };
     let prepare = format!("PREPARE TRANSACTION {name}");
+    // Without the cast to text, the planner parses and inlines the operator's function each time.
     let see_lock = format!(
         "SELECT CASE WHEN pg_try_advisory_lock_shared({lock}) THEN \
-         ('the adapter has no lock in this database: ' || pg_advisory_unlock_shared({lock}))::interval END"
+         ('the adapter has no lock in this database: ' || pg_advisory_unlock_shared({lock})::text)::interval END"
     );
     let accept = insert(
         ACCEPTANCE,

@@ -53,7 +53,7 @@ HAS_OLD_READ = (
     "(SELECT relation FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessShareLock'))"
 )
 # Fails after such a lock.
-CHECK_LOCKS = f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid())::int WHERE {HAS_LATE_LOCK}"
+CHECK_LOCKS = f"SELECT ('{LATE_LOCK_TEXT}, backend ' || pg_backend_pid()::text)::int WHERE {HAS_LATE_LOCK}"
 # What work leaves behind: a transaction's id, and locks on anything but the catalogs.
 TRACES = (
     "concat(txid_current_if_assigned(), array_to_string(ARRAY(SELECT concat(relation, mode, objid) "
@@ -106,7 +106,7 @@ def guard_name(terms: Terms) -> str:
 
 def guard(terms: Terms) -> str:
     """COMMIT evaluates a holdable cursor, and this one fails. After any end of the transaction, CLOSE fails."""
-    failure = f"('{GUARD_TEXT}, backend ' || pg_backend_pid())::int"
+    failure = f"('{GUARD_TEXT}, backend ' || pg_backend_pid()::text)::int"
     return f"DECLARE {guard_name(terms)} CURSOR WITH HOLD FOR SELECT {failure}"
 
 

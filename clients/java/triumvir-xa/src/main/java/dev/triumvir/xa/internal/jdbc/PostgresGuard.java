@@ -22,7 +22,7 @@ import java.util.regex.Pattern;
 final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
     private static final String DECLARE = "DECLARE %s CURSOR WITH HOLD FOR"
-            + " SELECT ('COMMIT inside a distributed transaction, backend ' || pg_catalog.pg_backend_pid())::int";
+            + " SELECT ('COMMIT inside a distributed transaction, backend ' || pg_catalog.pg_backend_pid()::text)::int";
     /** Tells the transactions of a session apart, whatever becomes of their savepoints. */
     private static final String BEGAN = "SELECT extract(epoch FROM pg_catalog.now())::text";
 
