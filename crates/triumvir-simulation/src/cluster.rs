@@ -2,6 +2,7 @@
 //! runs until it waits for something.
 
 mod absence;
+mod carried;
 mod copies;
 mod gone_back;
 mod outbox;
@@ -28,7 +29,7 @@ use triumvir_replica::recovery::LastState;
 use crate::copies::Copies;
 use crate::disk::{End, Folder};
 use crate::faults::{
-    Fault, Kind, goes_back, has_copies, has_outbox, has_sagas, has_storm, is_split, plan,
+    Fault, Kind, carries_votes, copied, goes_back, has_outbox, has_sagas, has_storm, is_split, plan,
 };
 use crate::judge::Judge;
 use crate::loss::lose_cluster;
@@ -68,8 +69,8 @@ struct Cluster {
     now: Duration,
     random: StdRng,
     nodes: Vec<Node>,
-    /// The participant that runs as copies. It is not among the `nodes`.
-    copies: Option<Copies>,
+    /// The participants that run as copies. They are not among the `nodes`.
+    copies: Vec<Copies>,
     network: Network,
     post: Post,
     judge: Judge,
@@ -111,6 +112,9 @@ pub(crate) fn simulate(settings: &Settings, trace: &Trace) -> anyhow::Result<Str
     }
     if has_outbox(settings.seed) {
         return cluster.relay(settings, trace);
+    }
+    if carries_votes(settings.seed) {
+        return cluster.carry(settings, trace);
     }
     let number = cluster.nodes.len();
     let faults = plan(settings.seed, number, settings.time.mul_f64(0.8));
@@ -179,8 +183,8 @@ impl Cluster {
         if is_split(seed) {
             add_spare(&mut programs)?;
         }
-        let copied =
-            (has_copies(seed) || has_outbox(seed)).then(|| take_participant(&mut programs));
+        let copied = (0..copied(seed)).map(|_| take_participant(&mut programs));
+        let copied = copied.collect::<anyhow::Result<Vec<_>>>()?;
         let forgets = programs.iter().any(|(_, program)| {
             matches!(program, Program::Replica(config) if config.retention < PATIENCE)
         });
@@ -201,13 +205,16 @@ impl Cluster {
             Node::new(id, name, program, random.random(), force, shared.clone())
         });
         let nodes: Vec<_> = nodes.collect();
-        let copies =
-            copied.map(|config| Copies::new(random.random(), config?, nodes.len(), broken, shared));
+        let copies = copied.into_iter().enumerate().map(|(number, config)| {
+            let place = (nodes.len(), number);
+            Copies::new(random.random(), config, place, broken, shared.clone())
+        });
+        let copies = copies.collect::<anyhow::Result<_>>()?;
         Ok(Self {
             now: Duration::ZERO,
             random,
             nodes,
-            copies: copies.transpose()?,
+            copies,
             network,
             post,
             judge,
@@ -245,15 +252,19 @@ impl Cluster {
         access
     }
 
-    /// A faulty application.
-    fn twins(&self) -> anyhow::Result<Twins> {
+    /// Clients of which each prefers another replica.
+    fn client_of_each_replica(&self) -> anyhow::Result<Vec<Client>> {
         let mut replicas = self.access().replicas;
         let clients = (0..replicas.len()).map(|_| {
             replicas.rotate_left(1);
             Client::builder().replicas(replicas.clone()).build()
         });
-        let clients = clients.collect::<Result<_, _>>()?;
-        let participants = self.participants();
+        Ok(clients.collect::<Result<_, _>>()?)
+    }
+
+    /// A faulty application.
+    fn twins(&self) -> anyhow::Result<Twins> {
+        let (clients, participants) = (self.client_of_each_replica()?, self.participants());
         Ok(Twins::new(clients, participants.collect(), !self.loses_all))
     }
 
@@ -280,7 +291,7 @@ impl Cluster {
             node.run(self.now).with_context(|| node.name.clone())?;
         }
         host::set_ahead(0);
-        if let Some(copies) = &mut self.copies {
+        for copies in &mut self.copies {
             copies.run(self.now)?;
         }
         set_running(self.nodes.len());
@@ -331,8 +342,8 @@ impl Cluster {
         if self.is_replacing() {
             return Some("the operator is not done".to_owned());
         }
-        let copies = self.copies.as_ref().filter(|_| self.forgets);
-        if let Some(txn) = copies.and_then(Copies::unfinished) {
+        let mut copies = self.copies.iter().filter(|_| self.forgets);
+        if let Some(txn) = copies.find_map(Copies::unfinished) {
             return Some(format!("the copies have not finished {txn}"));
         }
         self.nodes.iter().find_map(|node| {

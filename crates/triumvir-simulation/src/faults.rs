@@ -156,13 +156,23 @@ pub(crate) fn has_outbox(seed: u64) -> bool {
     seed % 15 == 13 && !is_split(seed) && !goes_back(seed)
 }
 
+/// Whether applications carry their votes. Then two participants run as copies.
+pub(crate) fn carries_votes(seed: u64) -> bool {
+    seed % 7 == 4 && !is_split(seed) && !goes_back(seed) && !has_copies(seed) && !has_outbox(seed)
+}
+
+/// How many participants run as copies.
+pub(crate) fn copied(seed: u64) -> usize {
+    usize::from(has_copies(seed) || has_outbox(seed)) + 2 * usize::from(carries_votes(seed))
+}
+
 /// The faults of a simulation, in the order of their beginning.
 pub(crate) fn plan(seed: u64, nodes: usize, within: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
     let has_storm = has_storm(seed);
     // A storm needs a cluster that works for most of the time. So do the faults of copies, and sagas that are to get
     // ahead of a backup.
-    let most = if has_storm || has_copies(seed) || has_outbox(seed) || loses_sagas(seed) {
+    let most = if has_storm || copied(seed) > 0 || loses_sagas(seed) {
         3
     } else {
         FAULTS_MAX - 2

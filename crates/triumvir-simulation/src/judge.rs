@@ -2,7 +2,9 @@
 //! and every message to or from a participant.
 //!
 //! Transactions do not depend on each other, so each has its own [`Case`], and a step costs only the cases that it touches.
+//! An id under which an application carries its votes has a [`Story`] instead.
 
+mod carried;
 mod case;
 mod copies;
 mod split;
@@ -19,6 +21,8 @@ use triumvir_protocol::{
 use triumvir_replica::Observer;
 use triumvir_storage::WeakDatabase;
 
+pub(crate) use self::carried::Content;
+use self::carried::Story;
 use self::case::Case;
 use self::copies::Holders;
 use self::split::Split;
@@ -31,6 +35,9 @@ pub(crate) struct Judge(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     cases: BTreeMap<TxnId, Case>,
+    stories: BTreeMap<TxnId, Story>,
+    /// How often each event of carried votes has happened.
+    counts: BTreeMap<&'static str, u64>,
     /// The replicated state after each record, by the log index and the number of the record in its entry.
     log: BTreeMap<(u64, u64), Arc<Decisions>>,
     /// The last of them.
@@ -42,7 +49,8 @@ struct State {
     released: Option<Vec<(TxnId, Digest, Message)>>,
     /// Takes the place of the cases when there are two clusters.
     split: Option<Split>,
-    holders: Holders,
+    /// The holders of each participant that runs as copies, by its name.
+    holders: BTreeMap<String, Holders>,
     violation: Option<anyhow::Error>,
     /// Whether the invariants need not hold any more.
     is_adjourned: bool,
@@ -83,10 +91,12 @@ impl Judge {
     /// A participant sends a message.
     pub(crate) fn sent(&self, node: NodeId, txn: TxnId, digest: Digest, message: &Message) {
         let mut state = self.lock();
-        if state.holders.is_late(node, message) {
+        state.follow(txn, |story| story.sent(digest, message));
+        if state.holders.values().any(|of| of.is_late(node, message)) {
             return;
         }
-        if state.holders.is_in_false_doubt(node, txn, message) {
+        let mut holders = state.holders.values();
+        if holders.any(|of| of.is_in_false_doubt(node, txn, message)) {
             let violation =
                 anyhow!("a new holder sends {message:?} about {txn}, whose work is committed");
             state.violation.get_or_insert(violation);
@@ -100,7 +110,9 @@ impl Judge {
 
     /// A replica has sent a request.
     pub(crate) fn asked(&self, txn: TxnId, digest: Digest, request: &Request) {
-        self.lock().judge(txn, |case| case.asked(digest, request));
+        let (mut state, message) = (self.lock(), Message::Request(request.clone()));
+        state.follow(txn, |story| story.sent(digest, &message));
+        state.judge(txn, |case| case.asked(digest, request));
     }
 
     /// A replica has reported a horizon.
@@ -226,6 +238,7 @@ impl State {
         touched.extend(differences(before.open(), decisions.open()));
         touched.extend(differences(before.ended().iter(), decisions.ended().iter()));
         for txn in touched {
+            self.follow(txn, |story| story.applied(txn, decisions));
             self.judge(txn, |case| case.applied(decisions));
         }
         self.decisions = Arc::new(decisions.clone());
@@ -263,6 +276,9 @@ impl State {
             let own = released.iter().filter(|(of, ..)| *of == txn);
             let own: Vec<_> = own.map(|(_, digest, message)| (*digest, message)).collect();
             let branch = disk.branches.get(&txn);
+            if let Some(branch) = branch {
+                self.follow(txn, |story| story.written(id, branch));
+            }
             self.judge(txn, |case| case.written(id, disk.horizon, branch, &own));
         }
         self.disks.insert(id, disk);
@@ -276,13 +292,13 @@ impl State {
 
     /// Shows a step to the case of `txn`. A new case begins with the state before the step.
     fn judge(&mut self, txn: TxnId, step: impl FnOnce(&mut Case) -> anyhow::Result<()>) {
-        if self.split.is_some() {
+        if self.split.is_some() || self.stories.contains_key(&txn) {
             return;
         }
         let horizons = self.disks.iter().map(|(id, disk)| (*id, disk.horizon));
         let new = || Case::new(txn, &self.decisions, horizons);
         let case = self.cases.entry(txn).or_insert_with(new);
-        case.in_tables = self.holders.participant;
+        case.in_tables = Vec::from_iter(self.holders.values().filter_map(|of| of.participant));
         if let Err(violation) = step(case) {
             self.violation.get_or_insert(violation);
         }

@@ -6,6 +6,7 @@
 // It is a command-line program, so it may print.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod carried;
 mod cluster;
 mod copies;
 mod disk;
@@ -118,6 +119,7 @@ fn rules() -> impl Iterator<Item = &'static str> {
         .chain([FORCE, SCAN_FIRST, ANY_DATABASE])
         .chain(copies::rules())
         .chain(outbox::rules())
+        .chain(carried::RULES)
 }
 
 fn main() -> anyhow::Result<()> {

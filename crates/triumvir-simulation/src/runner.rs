@@ -85,7 +85,7 @@ fn first_failure(
 fn shrink(seed: u64, mut scenario: Scenario) -> anyhow::Result<Scenario> {
     let fails =
         |scenario: &Scenario| Ok::<_, anyhow::Error>(!simulate(seed, scenario)?.status.success());
-    for fault in 0..FAULTS_MAX + copies::faults::FAULTS_MAX {
+    for fault in 0..FAULTS_MAX + 2 * copies::faults::FAULTS_MAX {
         let mut smaller = scenario.clone();
         smaller.without.push(fault);
         if fails(&smaller)? {

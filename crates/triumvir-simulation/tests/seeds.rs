@@ -148,6 +148,53 @@ fn the_rules_of_the_outbox_are_needed() {
     }
 }
 
+/// From 4 on, every seventh seed can have carried votes.
+#[test]
+fn carried_votes_meet_every_kind_of_takeover() {
+    let mut missing = vec![
+        "committed by the application",
+        "claims",
+        "ends of sessions",
+        "found accepted",
+        "found committed",
+        "found nothing",
+        "discarded",
+        "unproved",
+        "fenced",
+        "aborted after the record",
+        "rivals committed",
+    ];
+    let has_all = (74..).step_by(7).take(30).any(|seed| {
+        let output = simulate_at(20, seed, &[]);
+        assert!(output.status.success(), "{seed}: {output:?}");
+        let said = String::from_utf8_lossy(&output.stdout);
+        missing.retain(|event| !said.contains(event));
+        missing.is_empty()
+    });
+    assert!(has_all, "{missing:?}");
+}
+
+#[test]
+fn the_rules_of_carried_votes_are_needed() {
+    for (rule, first) in [
+        ("skip_record", 18),
+        ("skip_acceptance", 25),
+        ("spare_session", 60),
+        ("skip_claim", 25),
+        ("skip_tombstone", 81),
+    ] {
+        let is_noticed = |seed: &u64| {
+            let output = simulate_at(20, *seed, &[&format!("--break={rule}")]);
+            String::from_utf8_lossy(&output.stdout).contains("has two outcomes")
+        };
+        let seed = (first..).step_by(7).take(100).find(is_noticed);
+        assert!(
+            simulate_at(20, seed.expect(rule), &[]).status.success(),
+            "{rule}"
+        );
+    }
+}
+
 /// Every fifth seed can have copies. Each rule comes with the first seed to try, and the words of its failure.
 #[cfg(feature = "mutants")]
 fn are_needed_by_copies(rules: &[(&str, u64, &str)], tries: usize) {

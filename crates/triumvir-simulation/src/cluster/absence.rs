@@ -48,10 +48,10 @@ impl Cluster {
                 .nodes
                 .iter()
                 .map(|node| (&node.name, node.waiting()));
-            let copies = cluster
-                .copies
-                .iter()
-                .map(|copies| (&copies.config.name, waiting(copies.live())));
+            let copies = cluster.copies.iter().map(|copies| {
+                let carried = copies.carried().map(|txn| format!("{txn}: carried work"));
+                (&copies.config.name, waiting(copies.live()).or(carried))
+            });
             let waiting = nodes.chain(copies).find_map(|(name, one)| {
                 Some(format!("without replicas, {name} still waits for {}", one?))
             });

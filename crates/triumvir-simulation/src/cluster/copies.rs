@@ -14,13 +14,12 @@ const CALM: Duration = Duration::from_secs(3);
 impl Cluster {
     /// Plans the faults of the copies. Their numbers follow those of the others.
     pub(super) fn plan_for_copies(&mut self, settings: &Settings) {
-        let Some(copies) = &mut self.copies else {
-            return;
-        };
-        let faults = faults::plan(settings.seed, self.now..self.now + settings.time);
-        let numbered = (FAULTS_MAX..).zip(faults);
-        let wanted = numbered.filter(|(number, _)| !settings.without.contains(number));
-        copies.expect(wanted.collect());
+        for (place, copies) in self.copies.iter_mut().enumerate() {
+            let faults = faults::plan(settings.seed, place, self.now..self.now + settings.time);
+            let numbered = (FAULTS_MAX + place * faults::FAULTS_MAX..).zip(faults);
+            let wanted = numbered.filter(|(number, _)| !settings.without.contains(number));
+            copies.expect(wanted.collect());
+        }
     }
 
     /// After the clients, copies are started with the URL of a copy of their database.
@@ -30,7 +29,7 @@ impl Cluster {
     /// One of them uses the journal there.
     pub(super) fn clone_database(&mut self) -> anyhow::Result<()> {
         // While a cluster is being restored, its databases may move. And only a holder that works can prove its lock.
-        if self.copies.is_none() || self.loses_all {
+        if self.copies.is_empty() || self.loses_all {
             return Ok(());
         }
         self.judge.adjourn();
@@ -46,7 +45,7 @@ impl Cluster {
         let (now, until) = (self.now, self.now + PATIENCE);
         let mistake = self
             .copies
-            .as_mut()
+            .first_mut()
             .map(|copies| copies.make_mistake(now))
             .transpose()?;
         while !self.copies.iter().any(Copies::is_clone_refused) {
@@ -71,7 +70,7 @@ impl Cluster {
     /// The cluster does not refuse the journal.
     pub(super) fn restore_journal(&mut self) -> anyhow::Result<()> {
         // A restored cluster may not know the number of the journal.
-        let copies = self.copies.as_mut().filter(|_| !self.loses_all);
+        let copies = self.copies.first_mut().filter(|_| !self.loses_all);
         if !copies.is_some_and(|copies| copies.go_back(self.now)) {
             return Ok(());
         }

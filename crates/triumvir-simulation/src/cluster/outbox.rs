@@ -47,7 +47,7 @@ impl Cluster {
             .clients
             .spawn(application.clone().run(seed, time, settings.rate));
         let mut faults = plan(settings.seed, self.nodes.len(), time);
-        faults.retain(|fault| self.keeps_messages(fault));
+        faults.retain(|fault| self.keeps_data(fault));
         self.suffer(faults, settings, trace)?;
         self.run_until("the application is done", || writers.is_finished())?;
 
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// An adapter loses messages with its data directory, and a cluster its sagas. A wrong clock stops commits for as long.
-    fn keeps_messages(&self, fault: &Fault) -> bool {
+    pub(super) fn keeps_data(&self, fault: &Fault) -> bool {
         match fault.kind {
             Kind::Backup | Kind::LostCluster => false,
             Kind::LostFolder => self.nodes[fault.node].is_replica(),

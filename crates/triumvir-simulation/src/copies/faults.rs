@@ -68,9 +68,9 @@ impl Fault {
     }
 }
 
-/// The faults of a simulation whose clients send in this `time`.
-pub(crate) fn plan(seed: u64, time: Range<Duration>) -> Vec<Fault> {
-    let mut random = StdRng::seed_from_u64(seed.rotate_left(32));
+/// The faults of a simulation whose clients send in this `time`, for the copied participant in this `place`.
+pub(crate) fn plan(seed: u64, place: usize, time: Range<Duration>) -> Vec<Fault> {
+    let mut random = StdRng::seed_from_u64(seed.rotate_left(32) ^ place as u64);
     let statements = match has_outbox(seed) {
         true => [Statement::Write, Statement::Read, Statement::Change],
         false => [Statement::Write, Statement::Prepare, Statement::Commit],

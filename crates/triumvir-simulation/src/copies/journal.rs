@@ -33,7 +33,9 @@ impl JournalServer for Journal {
         let lock = move |server: Server, session| async move {
             if server.holder().is_none() {
                 server.lock().lock = session;
-                server.judge.taken_over(node, server.durable());
+                server
+                    .judge
+                    .taken_over(&server.name, node, server.durable());
                 return Ok((Lock::Taken, Signs::default()));
             }
             let mut state = server.lock();
@@ -102,7 +104,9 @@ impl JournalServer for Journal {
         let node = self.node;
         let load = move |server: Server, _| async move {
             // The standby may have got the last write of the former holder only now.
-            server.judge.taken_over(node, server.durable());
+            server
+                .judge
+                .taken_over(&server.name, node, server.durable());
             let state = server.lock();
             if state.tables != state.standby {
                 server

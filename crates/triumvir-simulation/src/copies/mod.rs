@@ -1,6 +1,7 @@
 //! A participant that runs as several copies (docs/internals/copies.md). The copies, their journal and the participant
 //! are the shipped code. The database server and the resource whose work is there are simulated.
 
+mod carried;
 mod clones;
 pub(crate) mod faults;
 mod journal;
@@ -22,6 +23,7 @@ use triumvir_adapter::copies::{Settings, State};
 use triumvir_participant::Config;
 use triumvir_protocol::{Branch, TxnId};
 
+pub(crate) use self::carried::{Database, Dialect, Session};
 use self::faults::{Fault, Kind};
 use self::process::{Process, Work};
 use self::server::{CALL_TIMEOUT, Server, Way};
@@ -33,6 +35,9 @@ use crate::outbox::Rows;
 use crate::post::Post;
 use crate::setup::copy_address;
 use crate::trace::Trace;
+
+/// How many copies a participant has at most.
+const COPIES_MAX: usize = 3;
 
 /// Breaks rule 1 of copies: each write has a connection of its own.
 const WRITE_WITHOUT_LOCK: &str = "write_without_lock";
@@ -52,7 +57,8 @@ const FAILPOINTS: [(&str, &str); 6] = [
     ("ignore_place", "copy::check-place"),
 ];
 
-/// The switches that break rules of copies. Those for rules 6 and 10 belong to the protocol.
+/// The switches that break rules of copies, or of the takeover of carried work. Those for rules 6 and 10 of copies belong
+/// to the protocol.
 pub(crate) fn rules() -> impl Iterator<Item = &'static str> {
     let simulated = [
         WRITE_WITHOUT_LOCK,
@@ -63,6 +69,7 @@ pub(crate) fn rules() -> impl Iterator<Item = &'static str> {
     simulated
         .into_iter()
         .chain(FAILPOINTS.map(|(rule, _)| rule))
+        .chain(carried::RULES)
 }
 
 /// All copies, and their database.
@@ -87,11 +94,12 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    /// Two or three copies of the participant `config`, which break the rule `broken` if it is one of copies.
+    /// Two or three copies of the participant `config`, which break the rule `broken` if it is one of copies. `place`
+    /// counts the participants with copies.
     pub(crate) fn new(
         seed: u64,
         config: Config,
-        clients: NodeId,
+        (clients, place): (NodeId, usize),
         broken: Option<&str>,
         (network, post, trace, judge): (Network, Post, Trace, Judge),
     ) -> anyhow::Result<Self> {
@@ -108,11 +116,12 @@ impl Copies {
             false => Work::InTables,
         };
         let takeover_after = Duration::from_millis([150, 150, 750][random.random_range(0..3)]);
-        let processes = (0..random.random_range(2..=3)).map(|number| {
+        let first = place * COPIES_MAX;
+        let processes = (0..random.random_range(2..=COPIES_MAX)).map(|number| {
             let listen = if number == 0 {
                 config.listen
             } else {
-                copy_address(number)
+                copy_address(first + number)
             };
             let settings = Settings {
                 participant: Config {
@@ -124,7 +133,7 @@ impl Copies {
                 dev: None,
             };
             let world = (server.clone(), network.clone(), post.clone());
-            Process::new(clients + 1 + number, settings, work.clone(), world)
+            Process::new(clients + 1 + first + number, settings, work.clone(), world)
         });
         Ok(Self {
             processes: processes.collect(),
@@ -146,6 +155,18 @@ impl Copies {
     pub(crate) fn relay(&mut self, rows: &Rows) {
         for process in &mut self.processes {
             process.work = Work::Outbox(rows.clone());
+        }
+    }
+
+    /// Applications will carry their votes in the database. Call it before the copies run.
+    pub(crate) fn carry(&mut self, dialect: Dialect) -> Database {
+        for process in &mut self.processes {
+            process.work = Work::Carried(dialect);
+        }
+        Database {
+            server: self.server.clone(),
+            clients: self.clients,
+            dialect,
         }
     }
 
@@ -201,7 +222,7 @@ impl Copies {
     }
 
     fn process(&mut self, node: NodeId) -> &mut Process {
-        &mut self.processes[node - self.clients - 1]
+        &mut self.processes[(node - self.clients - 1) % COPIES_MAX]
     }
 
     fn cause(&mut self, fault: Fault, node: NodeId, session: u64, now: Duration) {
@@ -235,7 +256,9 @@ impl Copies {
     }
 
     fn isolate(&self, node: NodeId, until: Duration) {
-        for other in 0..self.clients {
+        let copies = self.clients + 1..=self.clients + 2 * COPIES_MAX;
+        let peers = copies.filter(|id| self.processes.iter().all(|own| own.id != *id));
+        for other in (0..self.clients).chain(peers) {
             self.network.cut(node, other, until);
             self.network.cut(other, node, until);
         }
@@ -279,7 +302,13 @@ impl Copies {
     /// A transaction that has a live branch, or prepared work.
     pub(crate) fn unfinished(&self) -> Option<TxnId> {
         let prepared = self.server.lock().prepared.keys().next().copied();
+        let prepared = prepared.or(self.carried());
         prepared.or(self.live().into_keys().next())
+    }
+
+    /// A transaction whose carried work is prepared.
+    pub(crate) fn carried(&self) -> Option<TxnId> {
+        self.server.lock().carried.prepared.keys().next().copied()
     }
 
     /// Restores the tables as they were before the last commit, and starts all copies again. Returns false if nothing

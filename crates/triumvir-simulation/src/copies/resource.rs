@@ -16,7 +16,7 @@ use super::{SKIP_LOCK_CHECK, TRUST_FOUND_COMMIT};
 use crate::network::NodeId;
 
 /// The pause before a statement is retried.
-const AGAIN: Duration = Duration::from_millis(30);
+pub(super) const AGAIN: Duration = Duration::from_millis(30);
 
 /// The resource of one term.
 pub(super) struct Adapter {

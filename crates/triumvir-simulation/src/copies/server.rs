@@ -18,6 +18,7 @@ use triumvir_participant::{
 };
 use triumvir_protocol::ParticipantId;
 
+use super::carried::Store;
 use super::tables::Tables;
 use crate::judge::Judge;
 use crate::network::NodeId;
@@ -34,7 +35,7 @@ const POLL: Duration = Duration::from_millis(3);
 pub(super) enum Statement {
     /// It writes the journal.
     Write,
-    /// It prepares work.
+    /// It prepares work, or stops the application of carried work.
     Prepare,
     /// It commits prepared work.
     Commit,
@@ -69,13 +70,15 @@ pub(super) struct Server {
     pub(super) judge: Judge,
     /// The rule that is broken.
     pub(super) broken: Option<&'static str>,
+    /// The name of its participant.
+    pub(super) name: String,
     cluster: String,
     runtime: Handle,
 }
 
 pub(super) struct State {
-    now: Duration,
-    random: StdRng,
+    pub(super) now: Duration,
+    pub(super) random: StdRng,
     pub(super) sessions: BTreeMap<u64, Session>,
     /// The last id of a session or of prepared work.
     last_id: u64,
@@ -95,6 +98,8 @@ pub(super) struct State {
     pub(super) committed: BTreeSet<u64>,
     /// The commits of work that the standby lacks.
     pub(super) unreplicated: Vec<TxnId>,
+    /// The work of applications that carry their votes. It is durable at once.
+    pub(super) carried: Store,
     /// Until when the standby gets nothing.
     stalled: Duration,
     /// Until when nothing arrives between a copy and the server.
@@ -166,6 +171,7 @@ impl Server {
             prepared: BTreeMap::new(),
             committed: BTreeSet::new(),
             unreplicated: Vec::new(),
+            carried: Store::default(),
             stalled: Duration::ZERO,
             cut: BTreeMap::new(),
             held_up: BTreeMap::new(),
@@ -176,6 +182,7 @@ impl Server {
             data: Arc::new(data),
             judge,
             broken,
+            name: config.name.clone(),
             cluster: config.cluster.clone(),
             runtime,
         })
@@ -244,6 +251,11 @@ impl Server {
         Some(state.sessions.get(&state.lock)?.node)
     }
 
+    /// Whether `node` has a session.
+    pub(super) fn is_used_by(&self, node: NodeId) -> bool {
+        self.lock().sessions.values().any(|own| own.node == node)
+    }
+
     /// The journal, as far as it is durable. `None` before the first registration.
     pub(super) fn durable(&self) -> Option<(ParticipantId, OnDisk)> {
         let all = self.lock().standby.all();
@@ -271,7 +283,7 @@ impl Server {
         }
         state.standby = state.tables.clone();
         for txn in state.unreplicated.drain(..) {
-            self.judge.committed(txn);
+            self.judge.committed(&self.name, txn);
         }
         Ok(())
     }

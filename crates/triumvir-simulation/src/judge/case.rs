@@ -23,8 +23,8 @@ pub(super) struct Case {
     /// The last ballot at which the coordinator has accepted commit.
     commit: Option<Ballot>,
     disks: BTreeMap<ParticipantId, Disk>,
-    /// The participant whose journal is in tables.
-    pub(super) in_tables: Option<ParticipantId>,
+    /// The participants whose journals are in tables.
+    pub(super) in_tables: Vec<ParticipantId>,
 }
 
 /// What a participant has stored, without other transactions.
@@ -54,7 +54,7 @@ impl Case {
             is_lost: false,
             fences: BTreeSet::new(),
             commit: None,
-            in_tables: None,
+            in_tables: Vec::new(),
             disks: horizons.map(|(id, at)| (id, disk(at))).collect(),
         };
         case.check(Vec::new()).expect("nothing has happened yet");
@@ -218,7 +218,7 @@ impl Case {
         let disk = self
             .disks
             .get(&from)
-            .filter(|_| self.in_tables == Some(from));
+            .filter(|_| self.in_tables.contains(&from));
         disk.is_some_and(|disk| match answer {
             // The commit is the acceptance.
             Answer::Ack { ballot } => {

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use triumvir_participant::OnDisk;
 use triumvir_protocol::{Answer, Message, ParticipantId, Request, TxnId};
 
-use super::{Judge, differences};
+use super::{Content, Judge, differences};
 use crate::network::NodeId;
 
-/// Who speaks for the participant.
+/// Who speaks for a participant.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     pub(super) participant: Option<ParticipantId>,
@@ -48,10 +48,15 @@ impl Holders {
 }
 
 impl Judge {
-    /// The copy `node` has the lock, and former holders have left this `journal`.
-    pub(crate) fn taken_over(&self, node: NodeId, journal: Option<(ParticipantId, OnDisk)>) {
+    /// The copy `node` of the participant `name` has the lock, and former holders have left this `journal`.
+    pub(crate) fn taken_over(
+        &self,
+        name: &str,
+        node: NodeId,
+        journal: Option<(ParticipantId, OnDisk)>,
+    ) {
         let state = &mut *self.lock();
-        let holders = &mut state.holders;
+        let holders = state.holders.entry(name.to_owned()).or_default();
         holders.former.extend(holders.present.replace(node));
         holders.former.remove(&node);
         holders.inherited.clone_from(&holders.committed);
@@ -72,7 +77,8 @@ impl Judge {
         node: NodeId,
         write: impl FnOnce() -> Option<(ParticipantId, OnDisk)>,
     ) {
-        if self.lock().holders.present != Some(node) {
+        let is_present = |holders: &Holders| holders.present == Some(node);
+        if !self.lock().holders.values().any(is_present) {
             write();
             return;
         }
@@ -81,17 +87,23 @@ impl Judge {
         let mut state = self.lock();
         let released = state.released.take().unwrap_or_default();
         if let Some((id, disk)) = journal {
-            state.holders.participant = Some(id);
+            for holders in state.holders.values_mut().filter(|own| is_present(own)) {
+                holders.participant = Some(id);
+            }
             state.ids.insert(node, id);
             state.written(id, disk, released);
         }
     }
 
-    /// The commit of the work of `txn` is durable.
-    pub(crate) fn committed(&self, txn: TxnId) {
+    /// The commit of the work of `txn` at the participant `name` is durable.
+    pub(crate) fn committed(&self, name: &str, txn: TxnId) {
         let mut state = self.lock();
-        state.holders.committed.insert(txn);
-        if let Some(id) = state.holders.participant {
+        state.follow(txn, |story| {
+            story.stored(Content::Rival, name, "the holder")
+        });
+        let holders = state.holders.entry(name.to_owned()).or_default();
+        holders.committed.insert(txn);
+        if let Some(id) = holders.participant {
             state.judge(txn, |case| case.committed(id));
         }
     }
