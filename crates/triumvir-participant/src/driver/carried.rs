@@ -285,6 +285,10 @@ impl Driver {
                 News::TakenOver(txn, Some((Fate::Committed, None)))
             });
         } else if let Some(pending) = carried.pending.remove(&txn) {
+            let mut out = ParticipantOutputs::default();
+            self.participant
+                .on_found_nothing(txn, pending.voters, &mut out);
+            self.absorb(out, None);
             self.repeat(txn, pending);
         }
     }

@@ -55,17 +55,9 @@ impl Coordinator {
         {
             return self.expire(decisions, txn, out);
         }
-        let answer = match answer {
-            // With a journal in its database, a participant adopts a commit that somebody has made by hand. It has voted
-            // YES before. Without this vote, the others would be told to abort.
-            Answer::Committed {
-                results: Some(results),
-            } if transaction.state == InFlightState::Voting
-                && decisions.journals().contains_key(&from) =>
-            {
-                Answer::Yes { results }
-            }
-            answer => answer,
+        let answer = match decisions.journals().contains_key(&from) {
+            true => transaction.meaning_with_journal(from, answer),
+            false => answer,
         };
         transaction.handle_answer(self.rules, txn, from, answer, out);
         if self.waiting_by_id.contains_key(&txn) {
@@ -86,6 +78,22 @@ impl Coordinator {
 }
 
 impl InFlight {
+    /// What the answer of a participant means that has its journal in its database.
+    fn meaning_with_journal(&self, from: ParticipantId, answer: Answer) -> Answer {
+        match answer {
+            // It adopts a commit that somebody has made by hand. It has voted YES before. Without this vote, the others
+            // would be told to abort.
+            Answer::Committed {
+                results: Some(results),
+            } if self.state == InFlightState::Voting => Answer::Yes { results },
+            // A carried branch has replaced the row with this vote. That happens only after its abort.
+            Answer::No {
+                reason: NoReason::OtherContent,
+            } if self.is_voter(from) => Answer::Aborted,
+            answer => answer,
+        }
+    }
+
     fn handle_answer(
         &mut self,
         rules: Rules,

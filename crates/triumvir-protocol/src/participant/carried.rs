@@ -4,7 +4,7 @@
 //! the branch's [`Fate`], and passes the request on after that.
 
 use super::{Branch, BranchState, Participant, ParticipantOutputs};
-use crate::{Ballot, Decision, Digest, Payload, Request, TxnId, Voters};
+use crate::{Ballot, Decision, Digest, NoReason, Payload, Request, TxnId, Voters};
 
 /// How far an application has come with its branch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +47,19 @@ impl Participant {
     /// Whether `txn` has a branch that has ended.
     pub fn has_ended(&self, txn: TxnId) -> bool {
         self.branches.get(&txn).is_some_and(|own| !own.is_live())
+    }
+
+    /// A takeover has found no work. The row of other content would not keep unproved work from a later vote, so a refusal
+    /// replaces it.
+    pub fn on_found_nothing(&mut self, txn: TxnId, voters: Voters, out: &mut ParticipantOutputs) {
+        let digest = voters.digest();
+        let is_rival = self
+            .branches
+            .get(&txn)
+            .is_some_and(|own| own.digest != digest);
+        if is_rival && self.can_take_over(txn, voters) {
+            self.tombstone(txn, digest, NoReason::Overtaken, out);
+        }
     }
 
     /// Records the branch of `txn`. From now on, it is like any other.

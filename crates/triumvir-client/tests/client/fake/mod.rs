@@ -123,6 +123,7 @@ impl Service {
             Reaction::Never => std::future::pending().await,
         };
         Ok(v1::CommitResponse {
+            recorded: false,
             applying: Vec::new(),
             ended_otherwise: Vec::new(),
             txn: request.txn,
