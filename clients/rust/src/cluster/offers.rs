@@ -15,10 +15,13 @@ const CHECKED_FOR: Duration = Duration::from_secs(10);
 /// The statements, or why there are none. The reason is empty if the cluster is of an earlier version.
 pub(crate) type Offer = Result<Arc<CarriedStatements>, String>;
 
+/// Why the sessions of a database cannot carry votes, if so.
+type Verdict = Result<(), String>;
+
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     offers: Mutex<HashMap<String, Offer>>,
-    checks: Mutex<HashMap<String, (Result<(), String>, Instant)>>,
+    checks: Mutex<HashMap<String, (Verdict, Instant)>>,
 }
 
 impl Offers {
