@@ -13,6 +13,7 @@ use triumvir_wire::v1::{CarriedOffer, PostgresBranch, PostgresPiece};
 
 pub(crate) use self::offer::Offered;
 use self::table::Owner;
+pub(crate) use self::table::definition;
 use crate::adapter::PostgresAdapter;
 use crate::connect::connection::DatabaseError;
 

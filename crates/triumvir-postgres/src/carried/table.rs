@@ -22,12 +22,17 @@ pub(super) enum Owner {
     Adapter,
 }
 
+/// The statement that creates the table under this name. A new journal comes with it, so that no DDL follows later.
+pub(crate) fn definition(table: &str) -> String {
+    format!(
+        "create table if not exists {table} (name text collate \"C\", txn uuid, phase smallint, \
+         refused boolean not null, primary key (name, txn, phase))"
+    )
+}
+
+/// For a journal that an earlier version has created.
 pub(super) async fn create(connection: &Connection, schema: &str) -> Result<(), DatabaseError> {
-    let statement = format!(
-        "create table if not exists {} (name text collate \"C\", txn uuid, phase smallint, \
-         refused boolean not null, primary key (name, txn, phase))",
-        carried::table(schema)
-    );
+    let statement = definition(&carried::table(schema));
     connection
         .run_commit(connection.client.batch_execute(&statement))
         .await

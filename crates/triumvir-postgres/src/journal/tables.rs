@@ -7,6 +7,7 @@ use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, accepts, to_sql_checke
 use tokio_postgres::{Row, Statement};
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Header, Prune, StateRow, Stored, Wanted};
+use triumvir_wire::document::carried;
 
 use super::quoted;
 use crate::connect::connection::{Connection, DatabaseError};
@@ -83,7 +84,8 @@ impl Statements {
                 client.execute(CHOOSE, &[&quoted(schema)]).await?;
             }
             if !client.query_one_scalar::<bool, _>(EXIST, &[]).await? {
-                client.batch_execute(CREATE).await?;
+                let votes = crate::carried::definition(carried::TABLE);
+                client.batch_execute(&format!("{CREATE}; {votes}")).await?;
             }
             client.batch_execute(PIN).await?;
             let all = format!("{OTHERS} {PUT_BRANCHES}");
