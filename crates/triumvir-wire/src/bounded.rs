@@ -37,8 +37,10 @@ pub struct CommitRequest {
     /// `txn` was drawn for this request, so no work can be prepared under it that `parts` does not name.
     pub own_id: bool,
     /// Set if the application carries the votes.
+    #[doc(hidden)]
     pub carried: Option<CarriedVotes>,
     /// Why it does not, for people.
+    #[doc(hidden)]
     pub not_carried: String,
 }
 
