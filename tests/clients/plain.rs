@@ -128,6 +128,7 @@ async fn go() -> anyhow::Result<()> {
 async fn node() -> anyhow::Result<()> {
     let machine = Machine::with(&[
         "clients/answers.json",
+        "clients/carried.json",
         "clients/one-phase.json",
         "clients/statements.json",
         "clients/workers.json",

@@ -291,8 +291,12 @@ withEach("the contract", (stack) => {
     const isDown = (call, forward) => (call === "commit" ? DOWN : forward());
     await order.fails(Unavailable, order.work, await behindGateway(test, isDown, { patience: 0 }));
     const refused = ["commit", "transactions"];
-    const patient = await behindGateway(test, async (call, forward) => {
+    let first;
+    const patient = await behindGateway(test, async (call, forward, { url }) => {
+      // With carried votes, the first attempt has a second request, which hands over.
+      if (url === first) return DOWN;
       if (call !== refused[0]) return forward();
+      first ??= url;
       // While it waits, nothing is prepared.
       if (refused.shift() === "transactions") await assertRows(order.n, []);
       return DOWN;

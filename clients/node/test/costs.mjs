@@ -2,14 +2,24 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { client, insert, isMariadb, isMysql, newPool, nextNumber } from "./shop.mjs";
+import { isDeepStrictEqual } from "node:util";
+import { canCarry, client, insert, isMariadb, isMysql, newPool, nextNumber, offered, until } from "./shop.mjs";
 
 const FIRST_WORDS = /(?<=^|; )(BEGIN NOT ATOMIC |XA )?\w+/g;
 const IN_POSTGRES = ["BEGIN; DECLARE; SELECT", "insert", "CLOSE; PREPARE"];
 const IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"];
 const IN_MARIADB = ["connect", "SET", "XA START", "insert", "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"];
+const CARRIED_IN_POSTGRES = ["BEGIN; DECLARE; SELECT", "insert", "CLOSE; SAVEPOINT; INSERT; PREPARE; SELECT", "INSERT", "COMMIT"];
+const CARRIED_IN_MARIADB = [
+  "SET",
+  "XA START",
+  "insert",
+  "BEGIN NOT ATOMIC SET; INSERT; SET; XA END; XA PREPARE; SET; END",
+  "BEGIN NOT ATOMIC SET; XA COMMIT; END",
+];
 
 test("the round trips of a commit", async (test) => {
+  await offered();
   const [pool, sent] = [newPool("orders", undefined, 1), []];
   test.after(() => pool.end());
   pool.on(isMysql ? "connection" : "connect", (connection) => {
@@ -25,7 +35,12 @@ test("the round trips of a commit", async (test) => {
     sent.length = 0;
     return t.at("orders", (db) => db.query(insert(nextNumber())));
   };
-  await triumvir.transact(work);
-  await triumvir.transact(work);
+  // A caller that retries by itself takes the usual way.
+  const firstAttempt = await triumvir.transact((t) => t.id);
+  await triumvir.transact(work, { firstAttempt });
+  await triumvir.transact(work, { firstAttempt });
   assert.deepEqual(sent, isMariadb ? IN_MARIADB : isMysql ? IN_MYSQL : IN_POSTGRES);
+  // A check may be due, and on a busy machine the adapter may take the branch over.
+  const carried = isMysql ? CARRIED_IN_MARIADB : CARRIED_IN_POSTGRES;
+  if (canCarry) await until(() => triumvir.transact(work).then(() => isDeepStrictEqual(sent, carried)));
 });

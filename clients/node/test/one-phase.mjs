@@ -312,7 +312,7 @@ describe("one-phase commits", () => {
       orders.on("connection", (connection) => {
         const { query } = connection;
         connection.query = (given, ...rest) =>
-          void played(given.sql ?? given).then((sql) => query.call(connection, given.sql ? { ...given, sql } : sql, ...rest));
+          void played(given.sql ?? given).then((sql) => void query.call(connection, given.sql ? { ...given, sql } : sql, ...rest));
       });
       await assertInOnePhase(await alone(test, { orders }), async (t) => {
         await t.at("orders", write(n + calls));

@@ -73,6 +73,7 @@ class Link {
 export class Proxy {
   #links = new Set();
   #trap;
+  #pattern;
   #isDown = false;
   #server = createServer((client) => {
     if (this.#isDown) client.destroy();
@@ -89,8 +90,9 @@ export class Proxy {
     return this.#server.address().port;
   }
 
-  /** Holds the connection that sends the next COMMIT, and resolves with it. */
-  hold() {
+  /** Holds the connection that sends the next COMMIT, or the next match of `pattern`, and resolves with it. */
+  hold(pattern = COMMIT) {
+    this.#pattern = pattern;
     return (this.#trap = gate());
   }
 
@@ -110,7 +112,7 @@ export class Proxy {
   }
 
   #look(link, data) {
-    if (!this.#trap || !COMMIT.test(data.toString("latin1"))) return;
+    if (!this.#trap || !this.#pattern.test(data.toString("latin1"))) return;
     Object.assign(link, { requests: [], answers: [] });
     this.#trap.open(link);
     this.#trap = undefined;

@@ -31,6 +31,21 @@ after(() => Promise.all([cluster.stop(), otherCluster.stop(), auditors.orders.en
 export const client = (options) => newClient({ replicas: cluster.replicas, ...options });
 export const triumvir = client();
 
+const GALERA = "show variables where variable_name = 'wsrep_on' and value = 'ON'";
+export const canCarry = !isMysql || (isMariadb && !(await query("orders", GALERA)).length);
+
+/** Waits until votes can be carried. A new cluster makes its first offers after some seconds. */
+export async function offered() {
+  const body = JSON.stringify({ participants: DATABASES });
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+  for (const replica of canCarry ? cluster.replicas : []) {
+    await until(async () => {
+      const { participants } = await (await fetch(`http://${replica}/v1/transactions?carries=true`, request)).json();
+      return participants?.every(({ carried }) => carried) || setTimeout(50);
+    });
+  }
+}
+
 let last = 0;
 /** Each test writes its own rows: one with this number, and perhaps one with the next. */
 export const nextNumber = () => (last += 2);

@@ -87,6 +87,12 @@ export abstract class Branch {
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;
+  /** Why its library cannot carry the vote, if so. */
+  abstract whyNoVote(): string | undefined;
+  /** Prepares with the cluster's statements, in one message, and keeps the connection. */
+  abstract vote(statements: string[]): Promise<void>;
+  /** Commits what `vote` has prepared, in one message. */
+  abstract commitVoted(statements: string[]): Promise<void>;
   /**
    * Commits if `statements` succeed, and keeps the connection. Returns whether the commit is *clean*: it also succeeds if
    * somebody cancels its wait for the synchronous standby server.
@@ -174,7 +180,7 @@ export abstract class Branch {
     await this.giveBack();
   }
 
-  /** Gives the connection back after a commit. */
+  /** Gives the connection back after a commit or a vote. It is closed if others could not use it. */
   giveBack(): Promise<void> {
     return this.release(true);
   }

@@ -31,6 +31,8 @@ export class Mysql extends Branch {
   private hasStarted = false;
   private hasTimeout = false;
   private isDirty = false;
+  /** From a vote until its commit, the session may have prepared work, and a short idle timeout. */
+  private isVoting = false;
   /** Takes the place of the XA transaction, if this is a local step and the server has no XA. */
   private galera?: Galera;
 
@@ -90,6 +92,20 @@ export class Mysql extends Branch {
     await this.askLingering(...this.joined(last));
     await this.release(!mustClose);
     return "true";
+  }
+
+  whyNoVote(): string | undefined {
+    return this.database.isMariadb ? undefined : "the server is not MariaDB";
+  }
+
+  async vote(statements: string[]): Promise<void> {
+    this.isVoting = true;
+    await this.askLingering(...this.joined([RESTORE, ...statements]));
+  }
+
+  async commitVoted(statements: string[]): Promise<void> {
+    await this.ask(...this.joined(statements));
+    this.isVoting = false;
   }
 
   commitAndKeep(...statements: string[]): Promise<boolean> {
@@ -203,6 +219,6 @@ export class Mysql extends Branch {
   }
 
   private mustClose(): boolean {
-    return this.isDirty && !this.source.lender?.isSingle;
+    return this.isVoting || (this.isDirty && !this.source.lender?.isSingle);
   }
 }

@@ -3,9 +3,11 @@
 import { checkedId, checkFunction } from "../common/checks";
 import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../common/errors";
 import { document } from "../common/values";
+import { onAbort } from "../common/waiting";
 import { Clock, newId } from "./clock";
 import type { CredentialPaths } from "./credentials";
 import { type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
+import { type Offering, Offers } from "./offers";
 import {
   type Commit,
   DENIED,
@@ -14,6 +16,7 @@ import {
   LEVEL,
   MALFORMED,
   type MarkerSql,
+  type Next,
   type Release,
   type Signal,
   TOO_LARGE,
@@ -28,6 +31,7 @@ import { Transport } from "./transport";
 const BEGIN_PATIENCE = 10_000;
 /** Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster. */
 export const ABORT_PATIENCE = 3000;
+const [BEGIN, BEGIN_WITH_OFFERS] = ["/v1/transactions", "/v1/transactions?carries=true"];
 // What the status of the answer to an abort says.
 const OUTCOMES: Partial<Record<number, Outcome>> = { 200: "aborted", 409: "committed", 410: "expired" };
 
@@ -39,6 +43,7 @@ export interface Settings extends CredentialPaths {
 
 export type Log = Pick<Cluster, "warn" | "error">;
 
+type Wait = "applied" | "recorded";
 type Statements = { prepare?: string; first?: string[] };
 
 /** What the cluster says about a database. */
@@ -57,6 +62,7 @@ const WITHOUT_IDENTITY = 1000;
 export class Cluster {
   /** The refusals of requests of which an earlier try may have been applied. */
   readonly doubtful = new WeakSet<Refused>();
+  readonly offers = new Offers((participant) => this.askForOffer(participant));
   readonly replicas: Replicas;
   readonly transport: Transport;
   readonly patience: number;
@@ -128,14 +134,15 @@ export class Cluster {
 
   /** Describes a database. Refuses other participants, and those that are down. */
   async check(participant: string, signal?: AbortSignal): Promise<Database> {
-    const answer = await this.begin([participant], signal);
-    const [{ kind, identity, prepare, first }] = answer.participants as (Database & Statements)[];
+    const answer = await this.begin([participant], signal, BEGIN_WITH_OFFERS);
+    const [{ kind, identity, prepare, first, ...offering }] = answer.participants as (Database & Statements & Offering)[];
     if (!prepare && !first?.length) {
       throw new Refused(`${participant} (${kind}) cannot use your own transaction: use \`add\``, { answer: {} });
     }
     const expires = identity ? undefined : performance.now() + WITHOUT_IDENTITY;
     const database = { kind, identity: identity ?? undefined, expires };
     this.databases.set(participant, database);
+    this.offers.hear(participant, offering);
     return database;
   }
 
@@ -152,21 +159,9 @@ export class Cluster {
 
   /** Commits all parts, or none. */
   async commit(commit: Commit, signal?: AbortSignal): Promise<void> {
-    const { id, result } = commit;
-    if (!commit.parts.size && !result) return;
-    const parts = [...commit.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
+    if (!commit.parts.size && !commit.result) return;
     const next = commit.step?.next();
-    const step = result ? `,"step":${stepOf(result).slice(0, -1)}${next ? `,"next":${next.claim}` : ""}}` : "";
-    const exchange: Exchange = {
-      call: "commit",
-      method: "POST",
-      path: `/v1/transactions/${id}/commit`,
-      body: `{"parts":[${parts}],"first_attempt":"${commit.firstAttempt}"${step}}`,
-      headers: traceContext(),
-      isUrgent: commit.preparedParts().length > 0,
-      id,
-      signal,
-    };
+    const exchange = commitRequest(commit, "applied", signal, next);
     let { status, answer } = await send(this, exchange);
     if (answer.code === DOWN) {
       this.databases.clear();
@@ -186,6 +181,24 @@ export class Cluster {
     }
     commit.results = answer.results as Commit["results"];
     if (answer.next) next?.take(answer.next as Answer);
+  }
+
+  /** Sends the commit request of carried votes. Returns the final answer, if one comes within so many milliseconds. */
+  async tryCommit(commit: Commit, wait: Wait, millis: number, signal?: AbortSignal): Promise<Answer | undefined> {
+    const limit = new AbortController();
+    const [timer, forget] = [setTimeout(() => limit.abort(), millis), onAbort(signal, () => limit.abort())];
+    const exchange = commitRequest(commit, wait, limit.signal);
+    try {
+      const { status, answer } = await send(this, exchange);
+      commit.isInDoubt = exchange.inDoubt || status < 300;
+      return answer;
+    } catch (error) {
+      commit.isInDoubt ||= !(error instanceof Unavailable);
+      return error instanceof Unknown ? error.answer : undefined;
+    } finally {
+      clearTimeout(timer);
+      forget();
+    }
   }
 
   async abort(
@@ -255,11 +268,24 @@ export class Cluster {
     });
   }
 
-  private async begin(participants: readonly string[], signal?: AbortSignal): Promise<Answer> {
+  /**
+   * Asks one replica once, without a warning and without keeping the process alive. The answer also renews the clock,
+   * so that no transaction has to wait for that.
+   */
+  private async askForOffer(participant: string): Promise<void> {
+    const request = { method: "POST", path: BEGIN_WITH_OFFERS, body: JSON.stringify({ participants: [participant] }) };
+    const reply = await this.transport.send(this.replicas.current, request);
+    if (!("status" in reply) || reply.status !== 200) return;
+    const { id, participants } = JSON.parse(reply.text);
+    this.clock = this.lastClock = new Clock(checkedId(id));
+    this.offers.hear(participant, participants[0]);
+  }
+
+  private async begin(participants: readonly string[], signal?: AbortSignal, path = BEGIN): Promise<Answer> {
     const answer = await this.ask({
       call: "begin",
       method: "POST",
-      path: "/v1/transactions",
+      path,
       body: JSON.stringify({ participants }),
       patience: Math.min(this.patience, BEGIN_PATIENCE),
       isUrgent: true,
@@ -273,4 +299,23 @@ export class Cluster {
     this.id = typeof answer.cluster === "string" ? answer.cluster : undefined;
     return answer;
   }
+}
+
+function commitRequest(commit: Commit, wait: Wait, signal?: AbortSignal, next?: Next): Exchange {
+  const { id, result } = commit;
+  const parts = [...commit.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
+  const step = result ? `,"step":${stepOf(result).slice(0, -1)}${next ? `,"next":${next.claim}` : ""}}` : "";
+  const votes = commit.votes ? `,${JSON.stringify(commit.votes).slice(1, -1)}` : "";
+  const until = wait === "applied" ? "" : `,"wait":"${wait}"`;
+  return {
+    call: "commit",
+    method: "POST",
+    path: `/v1/transactions/${id}/commit`,
+    body: `{"parts":[${parts}],"first_attempt":"${commit.firstAttempt}"${step}${votes}${until}}`,
+    headers: traceContext(),
+    isUrgent: commit.preparedParts().length > 0,
+    inDoubt: commit.isInDoubt,
+    id,
+    signal,
+  };
 }

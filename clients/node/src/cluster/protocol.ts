@@ -7,6 +7,8 @@ import type { Written } from "../common/values";
 export const DOWN = "TV0057";
 /** The code for a caller whose token has expired, who is revoked, or who lacks a permission. */
 export const DENIED = "TV0053";
+/** The code for a heuristic outcome. */
+export const ENDED_OTHERWISE = "TV0047";
 export const [TOO_LARGE, MALFORMED] = ["TV0011", "TV0012"];
 
 /** The feature levels that have changed what a worker may send. */
@@ -56,6 +58,12 @@ export interface Next {
   take(answer: Answer): void;
 }
 
+/** What all commit requests of a transaction say about its votes. */
+export interface Votes {
+  carried?: { voters: string; proved: boolean };
+  not_carried?: string;
+}
+
 /** A transaction, as far as its commit request needs it. The answer sets `results` or `malformed`. */
 export interface Commit {
   readonly id: string;
@@ -63,6 +71,9 @@ export interface Commit {
   readonly parts: ReadonlyMap<string, Written>;
   readonly result?: string;
   readonly step?: { next(): Next | undefined; malformed?: string };
+  readonly votes?: Votes;
+  /** Whether an earlier commit request may have been applied. */
+  isInDoubt?: boolean;
   results: Record<string, unknown>;
   preparedParts(): string[];
 }

@@ -49,6 +49,12 @@ export function briefly<T>(promise: Promise<T>): Promise<T | undefined> {
   });
 }
 
+/** As `Promise.all`, but it fails only when all have ended. */
+export async function allEnded<T>(promises: Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(promises);
+  return Promise.all(promises);
+}
+
 /** For a warning that would otherwise come many times a second. */
 export class Seldom {
   private last = -Infinity;

@@ -9,8 +9,8 @@ import type { Outcome } from "../cluster/exchange";
 import { finished } from "../common/checks";
 import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../common/errors";
 import { abortable, briefly, onAbort } from "../common/waiting";
+import { Ballot } from "./carried";
 import { commitDirectly } from "./direct";
-import { prepareAll } from "./entry";
 import { sendErrands } from "./errands";
 import type { Registry } from "./holdings";
 import type { OnePhase, Plan } from "./one-phase";
@@ -100,6 +100,7 @@ async function commitAsNeeded(state: State, onePhase: OnePhase, signal?: AbortSi
 
 async function commit(state: State, signal?: AbortSignal): Promise<void> {
   const branches = state.holdings.entered();
+  const ballot = new Ballot(state, branches);
   let prepared: Promise<void> | undefined;
   let isRequested = false;
   const hasSagas = state.starts.length + state.signals.length > 0;
@@ -107,17 +108,19 @@ async function commit(state: State, signal?: AbortSignal): Promise<void> {
   try {
     // The cluster waits only briefly for the request that follows a PREPARE.
     const isAwaited = hasSagas && (await sendErrands(state, signal));
-    if (branches.length) await abortable((prepared = prepareAll(state, branches, state.isPrompt)), signal);
+    if (branches.length) await abortable((prepared = ballot.prepare(signal)), signal);
     // Only a request with `step` commits without parts.
     if (isAwaited && !state.parts.size) state.result ??= "null";
     isRequested = true;
-    await state.cluster.commit(state, signal);
+    if (!(await ballot.commit(signal))) await state.cluster.commit(state, signal);
     state.phase = "committed";
   } catch (error) {
     if (isRequested && (!(error instanceof TriumvirError) || error === signal?.reason))
       return findOutcome(state, error);
     state.phase = isRequested && error instanceof Unknown ? "unknown" : "aborted";
     if (prepared) await briefly(prepared);
+    await ballot.letGo();
+    if (ballot.hasCommitted) throw error;
     // After a conflict, the cluster has told the databases. Without an answer, it would not hear the abort.
     const isInVain = isRequested && (error instanceof Conflict || (error instanceof Unknown && !error.answer));
     if (state.mayBeBound || !isInVain) await giveUp(state, error);

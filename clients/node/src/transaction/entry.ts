@@ -4,6 +4,7 @@ import type { Entry } from "../branches/branch";
 import { inside, scopes } from "../branches/scopes";
 import { checkFunction, checkName, finished } from "../common/checks";
 import { NotPrepared, unwrapped } from "../common/errors";
+import { allEnded } from "../common/waiting";
 import { blockAt, cannotTakeBack, checkedEntry, prepare, receive } from "./blocks";
 import type { Held, Registry } from "./holdings";
 import type { State } from "./state";
@@ -114,11 +115,10 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
 
 /** Prepares in parallel. It fails only when all have ended: an abort must not overtake a PREPARE. */
 export async function prepareAll(state: State, all: Held[], isPrompt: boolean): Promise<void> {
-  const results = await Promise.allSettled(
+  await allEnded(
     all.map(async ({ visit: entry, branch }) => {
       if (branch?.source.enclose) await branch.prepare(isPrompt);
       else state.parts.set(entry.participant, { prepared: await prepare(state, entry, branch, isPrompt) });
     }),
   );
-  for (const result of results) if (result.status === "rejected") throw result.reason;
 }

@@ -1,7 +1,7 @@
 import type { Method } from "../branches/driver";
 import { type Engine, Fate, shownId, type StepLimits } from "../branches/fate";
 import { isCongestion } from "../branches/transient";
-import type { Commit, Next, Release, Signal } from "../cluster/protocol";
+import type { Commit, Next, Release, Signal, Votes } from "../cluster/protocol";
 import { NotPrepared } from "../common/errors";
 import type { Written } from "../common/values";
 import { Holdings } from "./holdings";
@@ -57,6 +57,8 @@ export class State extends Fate implements Commit {
   declare onePhase?: OnePhase;
   /** For `step` in the commit request: the JSON of the result, or `>` and the whole object. */
   result?: string;
+  votes?: Votes;
+  isInDoubt = false;
 
   constructor(
     cluster: Engine,

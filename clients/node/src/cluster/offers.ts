@@ -1,0 +1,66 @@
+// Whether the votes of each database can be carried: what the cluster offers, and what the sessions have allowed.
+
+import { ignore } from "../common/waiting";
+
+// For so many milliseconds, an offer is used, and the reason why there is none, and the result of a check.
+const [OFFER_FOR, REFUSAL_FOR, CHECKED_FOR] = [30_000, 1000, 10_000];
+
+/** The cluster's statements with which the vote of a database is carried. */
+export interface Offer {
+  voter: string;
+  check: string;
+  vote: string[];
+  unproved: string;
+  vote_unproved: string[];
+  accept: string;
+  commit: string[];
+}
+
+/** What the cluster says about the vote of a database. One of an earlier version sends neither field. */
+export interface Offering {
+  carried?: Offer;
+  not_carried?: string;
+}
+
+export class Offers {
+  /** Whether the cluster knows the fields of carried votes. An earlier one refuses a request that has them. */
+  isHeard = false;
+  /** By database, with the time at which the cluster is asked again. */
+  private readonly offerings = new Map<string, Offering & { due: number }>();
+  private readonly checks = new Map<string, { lack: string; until: number }>();
+
+  /** `ask` asks the cluster about a database, and passes the answer to `hear`. */
+  constructor(private readonly ask: (participant: string) => Promise<void>) {}
+
+  hear(participant: string, { carried, not_carried }: Offering): void {
+    const due = performance.now() + (not_carried ? REFUSAL_FOR : OFFER_FOR);
+    this.offerings.set(participant, { carried, not_carried, due });
+    this.isHeard = Boolean(carried || not_carried);
+  }
+
+  /** Returns the last answer. If that is old, the cluster is asked again, but no transaction waits for it. */
+  get(participant: string): Offering {
+    const known = this.offerings.get(participant);
+    if (known && performance.now() > known.due) {
+      known.due = Infinity;
+      const allowNext = () => (known.due = performance.now() + REFUSAL_FOR);
+      void this.ask(participant).catch(ignore).then(allowNext);
+    }
+    return known ?? {};
+  }
+
+  /** Drops an offer that has not held, unless a later one has replaced it. */
+  spoil(participant: string, offer: Offer, why: string): void {
+    if (this.offerings.get(participant)?.carried === offer) this.hear(participant, { not_carried: why });
+  }
+
+  /** What the sessions of a database lack, which is empty if they can carry votes. Returns nothing if a check is due. */
+  checked(participant: string): string | undefined {
+    const known = this.checks.get(participant);
+    return known && performance.now() < known.until ? known.lack : undefined;
+  }
+
+  setChecked(participant: string, lack: string): void {
+    this.checks.set(participant, { lack, until: performance.now() + CHECKED_FOR });
+  }
+}

@@ -1,0 +1,115 @@
+// Carries the votes of the databases where that is possible, and commits there. See docs/internals/carried-votes.md.
+
+import { Branch } from "../branches/branch";
+import { STEP_MAX, Voter } from "../branches/voter";
+import { explain } from "../cluster/exchange";
+import { ENDED_OTHERWISE } from "../cluster/protocol";
+import { Unknown } from "../common/errors";
+import { allEnded } from "../common/waiting";
+import { prepareAll } from "./entry";
+import type { Held } from "./holdings";
+import type { State } from "./state";
+
+const VOTERS_MAX = 3;
+// A transaction that is known to be committed waits so many milliseconds until the adapters have applied the rest.
+const APPLY_MAX = 2000;
+
+/** The votes of one transaction. */
+export class Ballot {
+  /** Whether this process has committed a branch, so that the transaction cannot be aborted. */
+  hasCommitted = false;
+  private voters: Voter[] = [];
+
+  constructor(
+    private readonly state: State,
+    private readonly branches: Held[],
+  ) {}
+
+  /** Prepares the branches. They keep their connections if their votes are carried. */
+  async prepare(signal?: AbortSignal): Promise<void> {
+    const { state } = this;
+    const why = this.exclusion() ?? (await this.findVoters());
+    if (why !== undefined) {
+      if (why && state.cluster.offers.isHeard) state.votes = { not_carried: why };
+      return prepareAll(state, this.branches, state.isPrompt);
+    }
+    signal?.throwIfAborted();
+    const { voters } = this;
+    state.prepared.push(...voters.map(({ participant }) => participant));
+    await allEnded(voters.map((voter) => voter.vote()));
+    for (const { participant } of voters) state.parts.set(participant, { prepared: "true" });
+    const weak = voters.find(({ unproved }) => unproved);
+    const carried = { voters: digitsOf(voters.map(({ offer }) => offer)), proved: !weak };
+    state.votes = { carried, not_carried: weak && `${weak.participant}: ${weak.unproved}` };
+  }
+
+  /** Returns whether the transaction is committed. Otherwise it is handed over, and the commit request must follow. */
+  async commit(signal?: AbortSignal): Promise<boolean> {
+    const { state, voters } = this;
+    if (!voters.length) return false;
+    const commits = state.votes?.carried?.proved && (await this.record(signal)) ? await this.commitHere() : [];
+    this.hasCommitted = commits.includes(true);
+    await this.letGo();
+    if (!this.hasCommitted) return false;
+    // On the usual way, the cluster names each database with this result.
+    state.results = Object.fromEntries(voters.map(({ participant }) => [participant, null]));
+    if (!commits.includes(false)) return true;
+    // The transaction is committed, whether or not the cluster answers.
+    const answer = await state.cluster.tryCommit(state, "applied", APPLY_MAX);
+    if (answer?.code === ENDED_OTHERWISE) throw new Unknown(explain(answer), state.id, answer);
+    return true;
+  }
+
+  /** Lets the connections of the prepared branches go. */
+  async letGo(): Promise<void> {
+    await Promise.all(this.voters.map((voter) => voter.letGo()));
+  }
+
+  /** Why no such transaction is carried. That is empty if no word is needed. */
+  private exclusion(): string | undefined {
+    const { state, branches } = this;
+    if (state.cluster.standIn || branches.some(({ branch }) => branch?.source.enclose)) return "";
+    if (state.step) return "the transaction is a step of a saga";
+    if (state.prepared.length) return "the transaction has a block with a pool or a connection as its argument";
+    if (state.parts.size || state.mayBeBound) return "the transaction has a part, or starts or signals a saga";
+    if (branches.length > VOTERS_MAX) return `the transaction has more than ${VOTERS_MAX} databases`;
+    return state.isPrompt ? undefined : "an earlier attempt may have been too slow";
+  }
+
+  /** Sets `voters`, or returns why one of the databases cannot be a voter. */
+  private async findVoters(): Promise<string | undefined> {
+    const { offers } = this.state.cluster;
+    // Each database is looked up, so that all offers are renewed together.
+    const all = this.branches.map(({ visit: { participant }, branch }) => ({ participant, branch, ...offers.get(participant) }));
+    const digits = digitsOf(all.flatMap(({ carried }) => carried ?? []));
+    const voters: Voter[] = [];
+    for (const { participant, branch, carried, not_carried } of all) {
+      if (!carried) return not_carried ? `${participant}: ${not_carried}` : "";
+      if (!(branch instanceof Branch)) return `${participant}: another copy of the package has the connection`;
+      const why = branch.source.lender?.isSingle ? "the database is a single connection, and no pool" : branch.whyNoVote();
+      if (why) return `${participant}: ${why}`;
+      voters.push(new Voter(branch, carried, digits));
+    }
+    const lacks = await allEnded(voters.map((voter) => voter.check()));
+    const first = lacks.findIndex(Boolean);
+    if (first >= 0) return `${voters[first].participant}: ${lacks[first]}`;
+    this.voters = voters;
+    return undefined;
+  }
+
+  /** Returns whether the cluster lets this process commit. */
+  private async record(signal?: AbortSignal): Promise<boolean> {
+    return (await this.state.cluster.tryCommit(this.state, "recorded", STEP_MAX, signal))?.outcome === "recorded";
+  }
+
+  /** Returns for each branch whether it is committed for certain. */
+  private async commitHere(): Promise<boolean[]> {
+    const first = this.voters.find(({ offer }) => offer.accept);
+    if (first && !(await first.accept())) return [];
+    return Promise.all(this.voters.map((voter) => voter.commit()));
+  }
+}
+
+function digitsOf(offers: { voter: string }[]): string {
+  return offers.map(({ voter }) => voter).sort().join("");
+}
