@@ -18,6 +18,7 @@ from ..errors import NotPrepared
 from ..receiving import Once
 from ..sql.drivers import has_failed
 from ..sql.mistakes import CLOSED, FAILED
+from ..sql.scanner import classify
 from ..steps import Steps, Together, run
 from ..transactions.state import NESTED
 from ..transactions.terms import Lock
@@ -328,8 +329,11 @@ class Scope:
             if not is_broken:
                 self._failure = error
             raise
-        if (candidate := self._candidates.get(connection.alias)) and isinstance(args[0], str) and WRITE.match(args[0]):
-            candidate.terms.has_written = True
+        if (candidate := self._candidates.get(connection.alias)) and isinstance(args[0], str):
+            candidate.terms.has_written |= bool(WRITE.match(args[0]))
+            if candidate.kind == "postgres" and "set" in args[0].lower():
+                statement = classify(args[0], False)
+                candidate.terms.has_set |= statement.changes_session or statement.may_set_locally
         return result
 
     def _validate(self, connection: Any) -> None:
