@@ -86,6 +86,7 @@ fn check(report: &str, passed: &str, lane: &str) -> anyhow::Result<()> {
 async fn python() -> anyhow::Result<()> {
     let machine = Machine::with(&[
         "clients/answers.json",
+        "clients/carried.json",
         "clients/one-phase.json",
         "clients/statements.json",
         "clients/workers.json",

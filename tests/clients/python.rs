@@ -5,6 +5,7 @@ use triumvir_tests::packages::{
     pytest, with_galera, with_mysql, with_mysql_options, with_postgres,
 };
 
+const CARRIED: &str = "tests/test_carried.py";
 const CONTRACT: &str = "tests/test_contract.py";
 const COSTS: &str = "tests/test_costs.py";
 const ONCE: &str = "tests/test_once.py";
@@ -62,6 +63,7 @@ async fn the_contract_holds_with_postgres() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
     let files = [
+        CARRIED,
         CONTRACT,
         COSTS,
         ONCE,

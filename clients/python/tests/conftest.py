@@ -84,6 +84,17 @@ def real_promise():
 
 
 @pytest.fixture
+def offers(triumvir_cluster):  # noqa: F811
+    """A new cluster makes its first offers for carried votes after some seconds."""
+
+    def has_offers(replica):
+        _, answer = post(replica, "/v1/transactions?carries=true", {"participants": servers.DATABASES})
+        return all("carried" in one for one in answer.get("participants", [{}]))
+
+    assert not servers.can_carry() or servers.until(lambda: all(map(has_offers, triumvir_cluster.replicas)))
+
+
+@pytest.fixture
 def nobody():
     """An address that refuses connections. No other process can take it."""
     with socket.socket() as bound:

@@ -43,6 +43,12 @@ def query(database, statement):
         return list(cursor.fetchall()) if cursor.description else []
 
 
+@functools.cache
+def can_carry():
+    """Whether this kind of server has carried votes."""
+    return not IS_MYSQL or "MariaDB" in query("orders", "select version()")[0][0]
+
+
 def create_tables():
     for database in DATABASES:
         query(database, "drop table if exists t, late")

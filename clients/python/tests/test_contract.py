@@ -788,8 +788,8 @@ def test_a_commit_needs_one_request(stack, triumvir_cluster):
         for _ in range(3):
             paths.clear()
             Order(stack).place(client=client)
-            # Once a minute, it reads the cluster's clock.
-            if "/v1/transactions" not in paths:
+            # Now and then, it reads the cluster's clock and its offers.
+            if not any(path.partition("?")[0] == "/v1/transactions" for path in paths):
                 break
     assert {path.rpartition("/")[2] for path in paths} == {"commit"}
 

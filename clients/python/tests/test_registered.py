@@ -42,13 +42,20 @@ def write(stack, database, number):
 
 
 def before_commit(monkeypatch, look):
-    usual = Cluster.commit
+    """Looks before the first request of each commit. With carried votes, that is the one for the record."""
 
-    def commit(cluster, work):
-        look(work)
-        return usual(cluster, work)
+    def looking(usual):
+        def request(cluster, work, *more):
+            if work._id not in seen:
+                seen.add(work._id)
+                look(work)
+            return usual(cluster, work, *more)
 
-    monkeypatch.setattr(Cluster, "commit", commit)
+        return request
+
+    seen = set()
+    for name in ("record", "commit"):
+        monkeypatch.setattr(Cluster, name, looking(getattr(Cluster, name)))
 
 
 @registered
@@ -66,16 +73,17 @@ def test_a_database_is_entered_many_times_and_prepared_at_the_end(stack):
 
 
 @having([*stacks.REGISTERED[:1], *stacks.DJANGO[:1]])
-def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch, real_promise):
+def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch, real_promise, offers):
     def be_late(work):
-        parts.append(work.parts["orders"])
+        parts.append("carried" if work._state.commit.voters else work.parts["orders"])
         if len(parts) == 1:
             assert servers.left_prepared() == []
 
     order, parts = Order(stack), []
     before_commit(monkeypatch, be_late)
     order.place()
-    assert parts == [{"prepared": IS_MYSQL or ["commit-follows"]}, {"prepared": True}]
+    is_carried = stack.is_registered and servers.can_carry()
+    assert parts == ["carried" if is_carried else {"prepared": IS_MYSQL or ["commit-follows"]}, {"prepared": True}]
     assert order.is_placed()
 
 
@@ -86,7 +94,7 @@ import servers
 from triumvir import Triumvir
 from triumvir.cluster.exchange import Cluster
 
-Cluster.commit = lambda _, work: work.prepared() and os.kill(os.getpid(), signal.SIGKILL)
+Cluster.record = Cluster.commit = lambda _, work, *__: work.prepared() and os.kill(os.getpid(), signal.SIGKILL)
 with Triumvir(databases={one: partial(servers.connect, one) for one in servers.DATABASES}).begin() as transaction:
     for database in servers.DATABASES:
         with transaction.at(database) as handle:

@@ -92,7 +92,7 @@ def test_a_worker_outlasts_an_outage_and_needs_one_request_for_a_step(kind, triu
             return answer
         if "/claims/" in path and "id" not in answer[1]:
             return (outage and outage.pop()) or answer
-        useful.append("claim" if "/claims/" in path else path.rpartition("/")[2])
+        useful.append("claim" if "/claims/" in path else path.partition("?")[0].rpartition("/")[2])
         return answer
 
     with gateway(triumvir_cluster.replicas[0], change) as (address, _):

@@ -14,6 +14,7 @@ from triumvir.cluster import sending
 from triumvir.ids import new_id
 
 SHARED = json.loads((Path(__file__).parents[3] / "answers.json").read_text())
+BEGIN = ("/v1/transactions", "/v1/transactions?carries=true")
 
 
 class Script:
@@ -29,7 +30,7 @@ class Script:
         transaction.add("stock", **self.part)
 
     def kind(self, path, body):
-        if path == "/v1/transactions":
+        if path in BEGIN:
             return "begin"
         if path == f"/v1/transactions/{self.runs[-1]}/abort":
             assert json.loads(body) == {"participants": ["stock"]}
@@ -76,7 +77,7 @@ def replica(script):
             self.close_connection = "status" not in answer or "cut" in answer
             if "status" in answer:
                 text = answer["body"] if isinstance(answer["body"], str) else json.dumps(answer["body"])
-                body = text.replace("$ID", new_id(1) if self.path == "/v1/transactions" else script.runs[-1]).encode()
+                body = text.replace("$ID", new_id(1) if self.path in BEGIN else script.runs[-1]).encode()
                 self.send_response_only(answer["status"])
                 self.send_header("Content-Length", str(len(body) + ("cut" in answer)))
                 if "location" in answer:

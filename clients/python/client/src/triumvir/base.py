@@ -19,7 +19,7 @@ from .ids import Clock, checked_id, checked_name, one_phase_id
 from .one_phase.choice import choose
 from .one_phase.held import OnePhaseHeld
 from .one_phase.table import CommitTable
-from .registered import held, sources
+from .registered import carried, held, sources
 from .registered.independent import independent, is_inside_work
 from .sql.inbox import count_abort
 from .steps import Pause, Steps
@@ -191,13 +191,14 @@ class Client:
         try:
             yield from self._start_sagas(transaction)
             yield from self._send_signals(transaction)
-            yield from held.prepare_all(state)
+            voters = yield from carried.prepare(transaction)
         except BaseException as error:
             state.phase = "aborted"
             raise_if_taken_for_dead(state, error)
             raise
         try:
-            yield from self._cluster.commit(transaction)
+            if not (voters and (yield from carried.commit(transaction, voters))):
+                yield from self._cluster.commit(transaction)
         except Error as error:
             state.phase = "unknown" if isinstance(error, Unknown) else "aborted"
             if (
@@ -270,7 +271,8 @@ class Client:
         try:
             with suppress(Error):
                 if state.phase == "committing":
-                    state.phase = PHASES[(yield from self._abort(transaction, error))]
+                    outcome = "committed" if state.commit.is_certain else (yield from self._abort(transaction, error))
+                    state.phase = PHASES[outcome]
                     if (
                         state.phase == "committed"
                         and (state.after.events or state.after.hooks)

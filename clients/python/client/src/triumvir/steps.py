@@ -106,6 +106,21 @@ class Together(Step):
         raise_first(await asyncio.shield(asyncio.gather(*tasks, return_exceptions=True)))
 
 
+@dataclass
+class Beside(Step):
+    """Runs steps in other threads or tasks, and waits for all of them, or for some seconds. Nothing stops them."""
+
+    all: Sequence[Steps[None]]
+    seconds: float
+
+    def block(self) -> None:
+        calls = [functools.partial(contextvars.copy_context().run, run, steps) for steps in self.all]
+        concurrent.futures.wait([background.submit(call) for call in calls], self.seconds)
+
+    async def wait(self) -> None:
+        await asyncio.wait([spawn(run_async(steps)) for steps in self.all], timeout=self.seconds)
+
+
 def spawn(work: Awaitable[T]) -> asyncio.Future[T]:
     """Starts a task that may outlive its caller."""
     _tasks.add(task := asyncio.ensure_future(work))

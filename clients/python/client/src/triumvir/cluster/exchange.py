@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Any, Literal
 from .. import background
 from ..errors import Conflict, Error, Refused, Unavailable, Unknown
 from ..ids import Clock, checked_id, new_id, now_millis
-from ..steps import Steps, Wait
+from ..steps import Steps, Wait, run
 from ..values import document
 from .connections import Connections
 from .data import ENCODER, Document
+from .offers import Offer, Offers
 from .replicas import Replicas
 from .sending import AWAY, Exchange, Reply, Sending, explain, maybe_applied
 
@@ -48,6 +49,8 @@ TURN_GRACE = 3.0
 TURN_PATIENCE_MAX = 600.0
 # Only a request with `step` commits without parts.
 NO_RESULT = '{"result":null}'
+# The code of a heuristic outcome.
+ENDED_OTHERWISE = "TV0047"
 
 
 @dataclass(frozen=True)
@@ -72,6 +75,7 @@ class Cluster:
         """The functions and steps that were blocked lately."""
         self.has_pooler: dict[str, bool] = {}
         """By participant, whether this client reaches it through a pooler, once a connection has shown that."""
+        self.offers = Offers()
         self._clock: Clock | None = None
         # This one stays after an error.
         self._last_clock: Clock | None = None
@@ -134,6 +138,14 @@ class Cluster:
         self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY
         return database
 
+    def offer(self, participant: str) -> Offer | str:
+        """The statements that carry a database's vote, or why there are none. An old answer is renewed meanwhile."""
+        standing = self.offers.of(participant)
+        offer = standing.offer
+        if standing.begin_asking():
+            background.submit(lambda: run(self._renew_offer(participant)))
+        return offer
+
     def is_back(self, participants: Sequence[str]) -> Steps[bool]:
         """Whether none of these participants is away."""
         try:
@@ -149,11 +161,9 @@ class Cluster:
         report = work._state.commit.report or (NO_RESULT if work._state.commit.is_bound and not work.parts else None)
         if not (work.parts or report):
             return
-        parts = ",".join(document(name, part) for name, part in work.parts.items())
         claim = f',"next":{work._state.commit.next_claim}' if work._state.commit.next_claim else ""
         step = f',"step":{report[:-1]}{claim}}}' if report else ""
-        body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work._first_attempt)}{step}}}'
-        exchange = Exchange("commit", work._id, body, patience or self.patience, holds_locks=bool(work.prepared()))
+        exchange = commit_request(work, step, patience or self.patience)
         status, answer = yield from self.send(exchange)
         if answer.get("code") == AWAY:
             self._databases.clear()
@@ -171,6 +181,28 @@ class Cluster:
         work._state.commit.next = answer.get("next") if claim else None
         if answer["applying"]:
             log.info("%s is committed, and soon visible at %s", work._id, ", ".join(answer["applying"]))
+
+    def record(self, work: Branches, seconds: float) -> Steps[bool]:
+        """Shows the proved votes. Returns whether this process may commit the branches, which is no outcome yet."""
+        exchange = commit_request(work, ',"wait":"recorded"', min(seconds, self.patience))
+        exchange.is_strict = True
+        try:
+            status, answer = yield from self.send(exchange)
+        except Error:
+            status, answer = 500, {}
+        work._state.commit.may_be_recorded = exchange.in_doubt or status < 300
+        return status < 300 and answer.get("outcome") == "recorded"
+
+    def commit_rest(self, work: Branches, seconds: float) -> Steps[None]:
+        """A branch is committed, so the transaction is, too, whether or not the cluster answers."""
+        exchange = commit_request(work, "", min(seconds, self.patience))
+        exchange.is_strict = True
+        try:
+            _, answer = yield from self.send(exchange)
+        except Error as error:
+            answer = getattr(error, "answer", None) or {}
+        if answer.get("code") == ENDED_OTHERWISE:
+            raise Unknown(explain(answer), answer, id=work._id)
 
     def abort(
         self,
@@ -213,15 +245,25 @@ class Cluster:
             raise Unknown(str(error), id=work._id) from None
 
     def _begin(self, participants: Sequence[str]) -> Steps[dict[str, Any]]:
-        body = json.dumps({"participants": list(participants)})
-        status, answer = yield from self.send(Exchange("begin", "", body, min(self.patience, BEGIN_PATIENCE)))
+        status, answer = yield from self.send(begin_request(participants, min(self.patience, BEGIN_PATIENCE)))
         if answer.get("code") == AWAY:
             raise Unavailable(explain(answer), participants=list(participants))
         if status != 200:
             raise Refused(explain(answer), answer)
-        self._clock = self._last_clock = Clock(checked_id(answer["id"]))
-        self._id = answer.get("cluster") or self._id
+        self._hear(answer)
         return answer
+
+    def _renew_offer(self, participant: str) -> Steps[None]:
+        """No transaction waits for this request, or notices its failure."""
+        with suppress(Error):
+            status, answer = yield from Sending(begin_request([participant], 0), self.replicas, self.connections).run()
+            if status == 200:
+                self._hear(answer)
+
+    def _hear(self, begun: Mapping[str, Any]) -> None:
+        self._clock = self._last_clock = Clock(checked_id(begun["id"]))
+        self._id = begun.get("cluster") or self._id
+        self.offers.hear(begun["participants"])
 
     def send(self, exchange: Exchange) -> Steps[Reply]:
         try:
@@ -231,3 +273,20 @@ class Cluster:
                 # The next transaction asks the cluster before it begins any work.
                 self._clock = None
             raise
+
+
+def begin_request(participants: Sequence[str], patience: float) -> Exchange:
+    path = "/v1/transactions?carries=true" if participants else ""
+    return Exchange("begin", "", json.dumps({"participants": list(participants)}), patience, path=path)
+
+
+def commit_request(work: Branches, fields: str, patience: float) -> Exchange:
+    """`fields` is the JSON of further fields, each after a comma."""
+    said = work._state.commit
+    parts = ",".join(document(name, part) for name, part in work.parts.items())
+    if said.voters:
+        fields += f',"carried":{json.dumps({"voters": said.voters, "proved": not said.not_carried})}'
+    if said.not_carried:
+        fields += f',"not_carried":{json.dumps(said.not_carried)}'
+    body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work._first_attempt)}{fields}}}'
+    return Exchange("commit", work._id, body, patience, bool(work.prepared()), in_doubt=said.may_be_recorded)

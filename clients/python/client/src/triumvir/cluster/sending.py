@@ -97,6 +97,8 @@ class Exchange:
     """For how long it awaits one replica's answer, in place of the usual time."""
     may_overlap: bool = True
     """Whether the next replica is asked, too, while one is slow."""
+    is_strict: bool = False
+    """Whether it also stops waiting for answers when its patience ends."""
     may_start: bool = False
     """Whether it may start a saga, which then keeps the caller's trace context."""
 
@@ -124,13 +126,18 @@ class Sending:
     def run(self) -> Steps[Reply]:
         while self.open or not self.refusal:
             try:
+                if self.exchange.is_strict and self.last and time.monotonic() > self.until:
+                    self.exchange.in_doubt |= bool(self.open)
+                    raise self.given_up("the time has passed")
                 if self.may_ask() and time.monotonic() >= self.due:
                     self.ask()
                 if not any(one.done() for one in self.open):
                     left = max(0, self.due - time.monotonic()) if self.may_ask() and self.due < math.inf else None
+                    if self.exchange.is_strict:
+                        left = max(0, min(math.inf if left is None else left, self.until - time.monotonic()))
                     yield Wait(list(self.open), left) if self.open else Pause(left or 0)
             except BaseException:
-                # Cancelled or interrupted. A caller with a short timeout would otherwise never leave a hung replica.
+                # A caller that is cancelled or has a short timeout would otherwise never leave a hung replica.
                 for replica in filter(None, (*self.open.values(), self.last)):
                     self.replicas.failed(replica, is_silent=False, was_reached=True)
                 for future, replica in self.open.items():

@@ -26,6 +26,7 @@ from ..sql.sessions import SessionMark, mark
 from ..steps import Steps, Wait, run
 from ..transactions import marks, objects
 from ..transactions.context import Runner, check_stray, runner
+from .below import Below
 from .block import BUSY, Block
 from .driver import Driver, needs_begin
 
@@ -298,7 +299,7 @@ def checked_out(engine: Engine, timeout: float) -> Steps[Any]:
     return None if taking.exception() else taking.result()
 
 
-class Alchemy(Driver):
+class Alchemy(Below):
     shows_statements = True
     is_concurrent = False
 

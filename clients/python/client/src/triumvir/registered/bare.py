@@ -7,14 +7,18 @@ from contextlib import closing, suppress
 from typing import Any
 
 from ..causes import MYSQL_DRIVERS
-from ..sql.drivers import first_value
-from ..steps import Steps
+from ..errors import NotPrepared
+from ..sql.drivers import first_value, is_idle
+from ..sql.mistakes import ALREADY_OPEN
+from ..steps import Steps, result_of
 from .block import Block
-from .driver import Driver, needs_begin
+from .driver import Carrier, needs_begin
 from .handles import Connection
 
+UNKNOWN_LIBRARY = "the package does not know the library of this connection"
 
-class Bare(Driver):
+
+class Bare(Carrier):
     """Any library that follows PEP 249. The classes below know more about theirs."""
 
     kind: str | None = None
@@ -32,6 +36,21 @@ class Bare(Driver):
         with closing(self.connection.cursor()) as cursor:
             cursor.execute(statement)
             return first_value(cursor.fetchone() if cursor.description else None)
+
+    def obstacle(self) -> str:
+        return "" if self.kind else UNKNOWN_LIBRARY
+
+    def execute_alone(self, statement: str) -> Steps[None]:
+        was_autocommit = getattr(self.connection, "autocommit", True)
+        yield self.set_autocommit(True)
+        yield from result_of(self.execute_all([statement]))
+        if not is_idle(self.connection):
+            # A proxy may have begun a transaction, and then nothing is stored.
+            raise NotPrepared(ALREADY_OPEN)
+        yield self.set_autocommit(was_autocommit)
+
+    def set_autocommit(self, value: bool) -> Any:
+        """A library that has no such mode begins no transaction by itself."""
 
     def handle(self, block: Block) -> Any:
         return Connection(self.connection, block)
@@ -59,6 +78,11 @@ class Mysql(Bare):
     kind = "mariadb"
     keeps_transaction = False
 
+    def obstacle(self) -> str:
+        # The proxy of a tracer shows the class of its connection. That of a pool does not.
+        is_plain = any(kind.__module__.startswith(MYSQL_DRIVERS) for kind in self.connection.__class__.__mro__)
+        return "" if is_plain else "the connection is a proxy, which could repeat a statement in a new session"
+
     def close(self) -> None:
         if not type(self.connection).__module__.startswith(MYSQL_DRIVERS):
             # The proxy of a pool would keep the session.
@@ -72,6 +96,12 @@ class Psycopg2(Bare):
 
     def execute_all(self, statements: Sequence[str]) -> Any:
         return self.execute("; ".join(statements))
+
+    def set_autocommit(self, value: bool) -> None:
+        if self.connection.autocommit != value:
+            # Past the proxy of a pool or a tracer.
+            with closing(self.connection.cursor()) as cursor:
+                cursor.connection.autocommit = value
 
 
 class Psycopg(Bare):
@@ -97,6 +127,9 @@ class Psycopg(Bare):
         # A pipeline takes one command at a time.
         is_pipeline = self.connection.pgconn.pipeline_status
         return super().execute_all(statements) if is_pipeline else self.execute("; ".join(statements))
+
+    def obstacle(self) -> str:
+        return "the connection is in a pipeline" if self.connection.pgconn.pipeline_status else ""
 
     def rollback(self) -> Steps[None]:
         yield self.connection.rollback()

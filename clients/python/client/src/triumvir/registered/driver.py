@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from ..steps import result_of
+from ..steps import Steps, result_of
 
 if TYPE_CHECKING:
     from .block import Block
@@ -63,6 +63,22 @@ class Driver:
 
     def release(self, close: bool) -> Any:
         """Gives the connection back. With `close`, its session must end, and no pool may keep it."""
+        raise NotImplementedError
+
+
+class Carrier(Driver):
+    """A driver of the package, which knows enough about its library to carry votes."""
+
+    def obstacle(self) -> str:
+        """Why this connection cannot carry a vote. That is empty if it can."""
+        raise NotImplementedError
+
+    def execute_together(self, statements: Sequence[str]) -> Any:
+        """Sends several statements to PostgreSQL in one message."""
+        return self.execute_all(statements)
+
+    def execute_alone(self, statement: str) -> Steps[None]:
+        """After `rollback`, runs a statement in PostgreSQL outside any transaction. An error spoils the connection."""
         raise NotImplementedError
 
 

@@ -186,6 +186,9 @@ class Held:
 
     def prepare(self) -> Steps[None]:
         """It may run in another thread or task. Afterwards, the caller gives the connection back."""
+        return self.prepare_by(lambda: self.send(self.last()))
+
+    def prepare_by(self, send: Callable[[], Steps[None]]) -> Steps[None]:
         yield from self.take_mutex()
         is_prepared = False
         try:
@@ -196,7 +199,7 @@ class Held:
             self.has_ended = True
             self.terms.preparing()
             with self.own_errors(is_ending=True):
-                yield from self.send(self.last())
+                yield from send()
             is_prepared = True
         finally:
             try:
@@ -256,12 +259,15 @@ class Held:
             yield from self.give_back()
 
     def let_go_committed(self) -> Steps[None]:
-        # The libraries for MariaDB and MySQL have no transaction of their own to end.
-        self.is_reset = not (getattr(self.driver, "keeps_transaction", True) or self.watch.has_changed_session)
         try:
-            yield from self.reset(is_prepared=True)
+            yield from self.reset_committed()
         finally:
             yield from self.give_back()
+
+    def reset_committed(self) -> Steps[None]:
+        # The libraries for MariaDB and MySQL have no transaction of their own to end.
+        self.is_reset = not (getattr(self.driver, "keeps_transaction", True) or self.watch.has_changed_session)
+        yield from self.reset(is_prepared=True)
 
     def reset(self, *, is_prepared: bool) -> Steps[None]:
         """Ends the branch on the connection."""

@@ -116,6 +116,14 @@ class Commit:
     """Whether some work has said so."""
     is_late: bool = False
     """Whether the cluster has then given up waiting for the request."""
+    voters: str = ""
+    """The digits of the databases, if their work was prepared with the statements for carried votes."""
+    not_carried: str = ""
+    """Why its votes are not carried. Without such a reason, those of `voters` are proved."""
+    may_be_recorded: bool = False
+    """Whether the request for the record may have arrived."""
+    is_certain: bool = False
+    """Whether this process has committed one of its branches. Then the whole transaction is committed."""
     needs_abort: bool = True
     """Whether the cluster must be told if it fails."""
     starts: list[tuple[str, str]] = field(default_factory=list)

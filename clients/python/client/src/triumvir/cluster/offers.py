@@ -1,0 +1,81 @@
+"""Whether the votes of each database can be carried: what the cluster offers, and what the sessions have allowed."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, fields
+from typing import Any
+
+# After so many seconds, an offer is asked for again. That also reads the cluster's clock, before a transaction has to.
+OFFER_SECONDS = 30.0
+# For so many seconds, the reason why there is no offer is used.
+REFUSAL_SECONDS = 1.0
+# For so many seconds, the result of a check holds.
+CHECK_SECONDS = 10.0
+
+
+@dataclass(frozen=True)
+class Offer:
+    """The cluster's statements with which the vote of a database is carried."""
+
+    voter: str
+    check: str
+    vote: Sequence[str]
+    unproved: str
+    vote_unproved: Sequence[str]
+    accept: str
+    commit: Sequence[str]
+
+
+class Standing:
+    """What is known about the votes of one database. A race between threads costs at most a request or a check."""
+
+    def __init__(self) -> None:
+        self.offer: Offer | str = ""
+        """The statements, or why there are none. A cluster of an earlier version does not say that."""
+        self._due = -math.inf
+        self._checked = "", -math.inf
+
+    def hear(self, said: Mapping[str, Any]) -> None:
+        carried, why = said.get("carried"), said.get("not_carried") or ""
+        self.offer = Offer(*(carried[field.name] for field in fields(Offer))) if carried else why
+        self._due = time.monotonic() + (REFUSAL_SECONDS if why else OFFER_SECONDS)
+
+    def begin_asking(self) -> bool:
+        """Returns whether it is time to ask the cluster. If so, the caller must do that."""
+        if is_due := time.monotonic() >= self._due:
+            self._due = time.monotonic() + REFUSAL_SECONDS
+        return is_due
+
+    def spoil(self, offer: Offer, why: str) -> None:
+        """Drops an offer that has not held, unless a later one has replaced it."""
+        if self.offer is offer:
+            self.offer, self._due = why, time.monotonic() + REFUSAL_SECONDS
+
+    def checked(self) -> str | None:
+        """What the sessions lack, which is empty if they lack nothing. After `None`, one of them must be checked."""
+        lack, until = self._checked
+        return lack if time.monotonic() < until else None
+
+    def set_checked(self, lack: str) -> None:
+        self._checked = lack, time.monotonic() + CHECK_SECONDS
+
+
+class Offers:
+    def __init__(self) -> None:
+        self.are_known = False
+        """Whether the cluster has shown that it knows of carried votes. An earlier version refuses their fields."""
+        self._standings: dict[str, Standing] = {}
+
+    def of(self, participant: str) -> Standing:
+        return self._standings.get(participant) or self._standings.setdefault(participant, Standing())
+
+    def hear(self, participants: Sequence[Mapping[str, Any]]) -> None:
+        """Takes the participants in an answer to `Begin`."""
+        databases = [said for said in participants if said.get("kind") in ("postgres", "mariadb")]
+        for said in databases:
+            self.of(said["name"]).hear(said)
+        if databases:
+            self.are_known = any(said.get("carried") or said.get("not_carried") for said in databases)
