@@ -1,5 +1,6 @@
 //! `triumvir chaos`: a run on a healthy cluster, refusals, and the verdict on a kept history.
 
+mod carried;
 mod half_alive;
 mod kinds;
 mod lost_machine;

@@ -1,6 +1,6 @@
 //! The command line of `triumvir chaos`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -128,6 +128,9 @@ pub struct RunArgs {
         conflicts_with = "local"
     )]
     pub(crate) outbox_url: Option<String>,
+    /// With --local: half of the clients work on their own connections to the databases, and carry the votes
+    #[arg(long, requires = "local")]
+    pub(crate) carry: bool,
     /// Make no faults: only run transactions and judge them
     #[arg(long, conflicts_with = "local")]
     pub(crate) watch: bool,
@@ -156,6 +159,15 @@ pub struct RunArgs {
 }
 
 impl RunArgs {
+    /// The URLs of the databases whose votes applications are to carry.
+    pub(crate) fn carrying(&self) -> BTreeMap<String, String> {
+        let is_database = |url: &str| url.starts_with("postgres") || url.starts_with("mysql:");
+        let all = self.participant.iter();
+        all.filter(|(_, url)| self.carry && is_database(url))
+            .cloned()
+            .collect()
+    }
+
     /// A run without faults of its own. The cluster may forget outcomes while it goes on.
     pub(crate) fn watch(time: Duration, rate: u32) -> Self {
         Self {
@@ -166,6 +178,7 @@ impl RunArgs {
             at: Vec::new(),
             outbox: None,
             outbox_url: None,
+            carry: false,
             watch: true,
             faults: vec![LOST_MAJORITY],
             beyond_majority: false,

@@ -9,6 +9,7 @@
 //! | [`faults`] | breaks the cluster |
 //! | `load`, `workload`, `store` | the clients, what their transactions do, and the run's data |
 //! | `sagas` | customers, workers and an operator for sagas |
+//! | `application` | applications that work on their own connections, and carry the votes |
 //! | `outbox` | applications that write to an outbox |
 //! | `observe` | looks at the cluster after the run, and for alarms meanwhile |
 //! | [`history`] | what happened, as JSON lines in a folder |
@@ -16,6 +17,7 @@
 //! | [`watch`] | a run for simulations |
 //! | [`report`] | the verdict as text and as a page, also for `triumvir demo` |
 
+mod application;
 pub mod check;
 pub mod command;
 pub mod faults;
@@ -33,5 +35,6 @@ mod local;
 mod observe;
 mod progress;
 mod sagas;
+mod session;
 mod store;
 mod workload;

@@ -1,5 +1,6 @@
 //! The clients of a run. Each sends one transaction after the other, and records how it ended.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -8,7 +9,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use triumvir_client::{TxnId, draw_txn};
 
-use crate::history::{Answer, Operation, Recorder};
+use crate::application::Application;
+use crate::history::{Answer, Operation, Record, Recorder};
 use crate::store::Store;
 use crate::until::Until;
 use crate::workload::Workloads;
@@ -28,6 +30,8 @@ pub(crate) struct Load<'a> {
     pub(crate) seed: u64,
     /// How many transactions all clients send in a second, at most.
     pub(crate) rate: u32,
+    /// The URLs of the databases, if half of the clients are to be applications.
+    pub(crate) databases: BTreeMap<String, String>,
 }
 
 /// The ids of transactions.
@@ -66,12 +70,31 @@ impl Load<'_> {
         // Spreads the clients over the first interval.
         sleep(pace.period().mul_f64(rng.random())).await;
         let mut sent = Sent::default();
+        let is_application = !self.databases.is_empty() && number % 2 == 1;
+        let mut application = is_application.then(|| {
+            Application::new(
+                self.store,
+                &self.databases,
+                StdRng::seed_from_u64(rng.random()),
+            )
+        });
+        let databases: Vec<_> = self.databases.keys().cloned().collect();
         while !until.is_reached() {
             pace.tick().await;
-            let (workload, steps) = self.workloads.next(&mut rng);
-            let txn = draw_txn();
-            let at = self.recorder.now();
-            let Some(answer) = self.store.commit(txn, &steps).await else {
+            let (workload, steps) = match is_application {
+                true => self.workloads.next_among(&mut rng, &databases),
+                false => self.workloads.next(&mut rng),
+            };
+            let (txn, at) = (draw_txn(), self.recorder.now());
+            let ended = match &mut application {
+                Some(application) => application.commit(&steps).await,
+                None => self
+                    .store
+                    .commit(txn, &steps)
+                    .await
+                    .map(|answer| (txn, answer)),
+            };
+            let Some((txn, answer)) = ended else {
                 sleep(PAUSE).await;
                 continue;
             };
@@ -87,6 +110,9 @@ impl Load<'_> {
                 steps,
                 answer,
             });
+        }
+        if let Some(application) = application {
+            self.recorder.write(&Record::Carried(application.counts));
         }
         sent
     }

@@ -123,6 +123,10 @@ fn check(args: &RunArgs) -> Result<(), Failure> {
              cluster, use --fault kill --fault pause",
         ));
     }
+    if args.carry && args.carrying().len() < 2 {
+        let message = "--carry needs two databases";
+        return Err(Failure::usage(message).next("name each with --participant NAME=URL"));
+    }
     if args.local {
         return Ok(());
     }
@@ -274,6 +278,7 @@ impl Stage<'_> {
             recorder,
             seed,
             rate: self.args.rate,
+            databases: self.args.carrying(),
         };
         let end = until(self.args.time);
         // Only the clients can show that a lost machine is not missed. So they go on until it is back.

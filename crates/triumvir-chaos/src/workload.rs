@@ -87,12 +87,7 @@ impl Workloads {
 
     /// The next transaction.
     pub(crate) fn next(&self, rng: &mut StdRng) -> (Workload, Vec<Step>) {
-        let (workload, mut steps) = match rng.random_range(0..10) {
-            0..=2 => (Workload::Money, self.transfer(rng)),
-            3 => (Workload::Money, self.balances()),
-            4..=6 => (Workload::Orders, self.order(rng)),
-            _ => (Workload::Lists, self.appends(rng)),
-        };
+        let (workload, mut steps) = self.draw(rng, &self.participants);
         if steps.iter().any(|step| step.action.writes()) {
             let others = self.others.iter().filter(|_| rng.random_bool(0.5));
             steps.extend(others.map(|at| Step {
@@ -106,10 +101,30 @@ impl Workloads {
         (workload, steps)
     }
 
+    /// The same at some of two or more participants.
+    pub(crate) fn next_among(
+        &self,
+        rng: &mut StdRng,
+        participants: &[String],
+    ) -> (Workload, Vec<Step>) {
+        let (workload, mut steps) = self.draw(rng, participants);
+        steps.sort();
+        (workload, steps)
+    }
+
+    fn draw(&self, rng: &mut StdRng, participants: &[String]) -> (Workload, Vec<Step>) {
+        match rng.random_range(0..10) {
+            0..=2 => (Workload::Money, Self::transfer(rng, participants)),
+            3 => (Workload::Money, Self::balances(participants)),
+            4..=6 => (Workload::Orders, Self::order(rng, participants)),
+            _ => (Workload::Lists, self.appends(rng, participants)),
+        }
+    }
+
     /// Moves money between two participants.
-    fn transfer(&self, rng: &mut StdRng) -> Vec<Step> {
+    fn transfer(rng: &mut StdRng, participants: &[String]) -> Vec<Step> {
         let amount = rng.random_range(1..=BALANCE / 5);
-        let places = self.some_participants(rng, 2);
+        let places: Vec<_> = participants.sample(rng, 2).collect();
         let deltas = places.into_iter().zip([-amount, amount]);
         let mut step = |(at, delta): (&String, i64)| {
             number(
@@ -123,18 +138,18 @@ impl Workloads {
     }
 
     /// Reads all accounts.
-    fn balances(&self) -> Vec<Step> {
+    fn balances(participants: &[String]) -> Vec<Step> {
         let read = |at: &String| {
             let at = at.clone();
             (0..ACCOUNTS).map(move |key| number(&at, ACCOUNT, key, Action::Read))
         };
-        self.participants.iter().flat_map(read).collect()
+        participants.iter().flat_map(read).collect()
     }
 
     /// Takes goods from stock at one participant, charges a customer at another one, and counts the
     /// order at a third one if there are three.
-    fn order(&self, rng: &mut StdRng) -> Vec<Step> {
-        let places = self.some_participants(rng, 3);
+    fn order(rng: &mut StdRng, participants: &[String]) -> Vec<Step> {
+        let places: Vec<_> = participants.sample(rng, 3).collect();
         let (goods, customer) = (rng.random_range(0..GOODS), rng.random_range(0..CUSTOMERS));
         let pieces = rng.random_range(1..=5);
         let price = 100 + goods;
@@ -147,11 +162,10 @@ impl Workloads {
     }
 
     /// Appends to some lists and reads others.
-    fn appends(&self, rng: &mut StdRng) -> Vec<Step> {
+    fn appends(&self, rng: &mut StdRng, participants: &[String]) -> Vec<Step> {
         let generation = self.generation.load(Ordering::Relaxed);
         let keys = Self::lists(generation);
-        let all: Vec<_> = self
-            .participants
+        let all: Vec<_> = participants
             .iter()
             .flat_map(|at| keys.iter().map(move |key| (at, key)))
             .collect();
@@ -167,10 +181,6 @@ impl Workloads {
         };
         let chosen: Vec<_> = chosen.collect();
         chosen.into_iter().map(&mut step).collect()
-    }
-
-    fn some_participants(&self, rng: &mut StdRng, count: usize) -> Vec<&String> {
-        self.participants.sample(rng, count).collect()
     }
 }
 
@@ -205,7 +215,7 @@ mod tests {
         let workloads = Workloads::new(["a", "b", "c"].map(str::to_owned).to_vec(), Vec::new());
         let mut rng = StdRng::seed_from_u64(1);
         for _ in 0..100 {
-            let steps = workloads.transfer(&mut rng);
+            let steps = Workloads::transfer(&mut rng, &workloads.participants);
             let sum: i64 = steps
                 .iter()
                 .map(|step| match step.action {

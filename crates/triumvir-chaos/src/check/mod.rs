@@ -2,6 +2,7 @@
 
 mod agreement;
 mod atomicity;
+mod carried;
 mod cycle;
 mod end;
 mod lists;
@@ -166,6 +167,7 @@ pub fn judge(history: &History) -> Verdict {
     checks.extend(sagas::check(history, &end));
     checks.extend(tours::check(history, &end));
     checks.extend(outboxes(&history.outboxes));
+    checks.extend(carried::check(history));
     checks.extend(lost_machines::check(history));
     let mut verdict = Verdict::new(history, checks);
     let resumed = stops::resumed(history, &verdict.faults);

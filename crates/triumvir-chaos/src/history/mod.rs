@@ -55,6 +55,21 @@ pub enum Record {
     /// A destination of the outbox at the end of the run.
     #[doc(hidden)]
     Outbox(Outbox),
+    /// What one application has done with its transactions.
+    #[doc(hidden)]
+    Carried(Carried),
+}
+
+/// How many transactions of an application have ended in each way.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct Carried {
+    /// It has carried the votes, and has committed in all databases.
+    pub committed: u64,
+    /// It has left the commit to the adapters.
+    pub handed_over: u64,
+    /// It has died.
+    pub abandoned: u64,
 }
 
 /// The settings of a run.

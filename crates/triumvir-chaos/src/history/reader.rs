@@ -5,8 +5,8 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use super::{
-    Alarm, Contents, Fault, HISTORY_FILE, Leftover, Operation, Outbox, Outcomes, Record, Run, Saga,
-    VERSION,
+    Alarm, Carried, Contents, Fault, HISTORY_FILE, Leftover, Operation, Outbox, Outcomes, Record,
+    Run, Saga, VERSION,
 };
 
 /// Everything that happened in a run.
@@ -33,6 +33,9 @@ pub struct History {
     /// The destinations of the outbox.
     #[doc(hidden)]
     pub outboxes: Vec<Outbox>,
+    /// The applications that carry votes.
+    #[doc(hidden)]
+    pub carried: Vec<Carried>,
 }
 
 /// Why a history cannot be read.
@@ -116,6 +119,7 @@ impl History {
             Record::Alarm(alarm) => self.alarms.push(alarm),
             Record::Saga(saga) => self.sagas.push(saga),
             Record::Outbox(outbox) => self.outboxes.push(outbox),
+            Record::Carried(counts) => self.carried.push(counts),
         }
     }
 

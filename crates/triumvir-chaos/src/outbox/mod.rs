@@ -1,6 +1,5 @@
 //! The outbox of a run: applications write rows in ordinary transactions, and the run records what has arrived.
 
-mod session;
 mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,8 +10,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep};
 
 use super::AGAIN;
-use super::session::Session;
 use crate::history::ROW;
+use crate::session::Session;
 
 const WRITERS: u32 = 6;
 /// How many keys each destination has.

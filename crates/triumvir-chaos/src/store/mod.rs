@@ -12,6 +12,7 @@ use triumvir_terminal::exit::Exit;
 use triumvir_terminal::failure::Failure;
 
 use crate::history::{Answer, Contents, Kind, Numbers, Step, Value};
+use crate::session::Session;
 use crate::target::{Participant, Target};
 use key_value::KeyValues;
 pub(crate) use other::{Other, parse as other};
@@ -171,11 +172,27 @@ impl Store {
                 let value = |step: &Step| values.remove(step).flatten();
                 Answer::Committed(steps.iter().map(value).collect())
             }
-            Err(CommitError::Aborted { cause, .. }) => Answer::Aborted(cause.to_string()),
-            Err(CommitError::Refused(failure)) => Answer::Refused(failure.to_string()),
-            Err(CommitError::Unknown { last, .. }) => Answer::Unknown(last.to_string()),
-            Err(error @ CommitError::EndedOtherwise { .. }) => Answer::Unknown(error.to_string()),
+            Err(error) => failed(error),
         })
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Begins a branch with the statements `first`, and does its `steps`, on a connection to the database `at`.
+    pub(crate) async fn work(
+        &self,
+        at: &str,
+        session: &mut Session,
+        first: &[String],
+        txn: TxnId,
+        steps: &[&Step],
+    ) -> Result<Vec<Option<Value>>, String> {
+        match &self.places[at] {
+            Place::Table(table) => table.work(session, first, txn, steps).await,
+            Place::KeyValue(_) | Place::Other(_) => Err(format!("{at} is no database")),
+        }
     }
 
     /// The part that appends to a list, which need not exist.
@@ -248,6 +265,16 @@ impl Place {
             Self::Table(table) => table.values(steps, committed),
             Self::Other(_) => vec![None; steps.len()],
         }
+    }
+}
+
+/// What a client knows after this error.
+pub(crate) fn failed(error: CommitError) -> Answer {
+    match error {
+        CommitError::Aborted { cause, .. } => Answer::Aborted(cause.to_string()),
+        CommitError::Refused(failure) => Answer::Refused(failure.to_string()),
+        CommitError::Unknown { last, .. } => Answer::Unknown(last.to_string()),
+        CommitError::EndedOtherwise { .. } => Answer::Unknown(error.to_string()),
     }
 }
 

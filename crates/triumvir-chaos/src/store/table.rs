@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use serde_json::Value as Json;
-use triumvir_client::{Client, Committed, Part, Sql, sql};
+use triumvir_client::{Client, Committed, Part, Sql, TxnId, sql};
 use triumvir_terminal::exit::Exit;
 use triumvir_terminal::failure::Failure;
 
 use super::{enter, list};
 use crate::history::{Action, Contents, Numbers, Step, Value};
+use crate::session::Session;
 
 /// How many rows one transaction reads at the end. Its results have at most 2 MiB.
 const PAGE: usize = 5000;
@@ -185,14 +186,67 @@ impl Table {
         let value = |step: &&Step| {
             next += self.statements(step).len();
             let rows = rows(&self.participant, committed, next - 1)?;
-            let text = column(rows.first()?, column_of(step.action))?;
-            match step.action {
-                Action::Read | Action::Add(_) => text.parse().ok().map(Value::Number),
-                Action::ReadList | Action::Append(_) => list(text).map(Value::List),
-                Action::Mark => None,
-            }
+            value_of(step.action, column(rows.first()?, column_of(step.action))?)
         };
         steps.iter().map(value).collect()
+    }
+
+    /// Does what [`Self::part`] asks for, on an application's connection. No key needs quoting.
+    pub(super) async fn work(
+        &self,
+        session: &mut Session,
+        first: &[String],
+        txn: TxnId,
+        steps: &[&Step],
+    ) -> Result<Vec<Option<Value>>, String> {
+        let begin = match self.dialect {
+            Dialect::Postgres => "BEGIN; SET LOCAL lock_timeout = 500",
+            Dialect::Mariadb => "SET innodb_lock_wait_timeout = 1",
+        };
+        session
+            .run(&format!("{begin}; {}", first.join("; ")))
+            .await?;
+        let (table, mut values) = (self.name(), Vec::new());
+        for step in steps {
+            let (row, column) = (
+                format!("id = '{}'", self.id(&step.key)),
+                column_of(step.action),
+            );
+            let change = match step.action {
+                Action::Read | Action::ReadList | Action::Mark => None,
+                Action::Add(delta) => Some(format!("number + {delta}")),
+                Action::Append(element) => Some(format!("concat(list, '{element},')")),
+            };
+            if let Some(change) = change {
+                session
+                    .run(&format!(
+                        "update {table} set {column} = {change} where {row}"
+                    ))
+                    .await?;
+            }
+            let rows = session
+                .run(&format!(
+                    "select {column} from {table} where {row} for update"
+                ))
+                .await?;
+            match rows
+                .concat()
+                .first()
+                .and_then(|text| value_of(step.action, text))
+            {
+                Some(Value::Number(..0)) | None => {
+                    return Err(format!("{} is missing or too low", step.key));
+                }
+                value => values.push(value),
+            }
+        }
+        if steps.iter().any(|step| step.action.writes()) {
+            let mark = self.id(&format!("txn/{txn}"));
+            session
+                .run(&format!("insert into {table} (id) values ('{mark}')"))
+                .await?;
+        }
+        Ok(values)
     }
 
     /// Appends to a list that has no row while it is empty.
@@ -259,6 +313,14 @@ impl Table {
                 return Ok(());
             }
         }
+    }
+}
+
+fn value_of(action: Action, text: &str) -> Option<Value> {
+    match action {
+        Action::Read | Action::Add(_) => text.parse().ok().map(Value::Number),
+        Action::ReadList | Action::Append(_) => list(text).map(Value::List),
+        Action::Mark => None,
     }
 }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
-pub(super) enum Session {
+pub(crate) enum Session {
     Postgres(Box<triumvir_postgres::Console>),
     #[cfg(feature = "mariadb")]
     Mysql(Box<triumvir_mariadb::Console>),
 }
 
 impl Session {
-    pub(super) async fn open(url: &str) -> Result<Self, String> {
+    pub(crate) async fn open(url: &str) -> Result<Self, String> {
         if url.starts_with("mysql:") {
             #[cfg(not(feature = "mariadb"))]
             return Err(triumvir_terminal::not_built!("MariaDB", "mariadb").to_owned());
@@ -31,7 +31,7 @@ impl Session {
     }
 
     /// Runs statements, and returns all rows.
-    pub(super) async fn run(&mut self, statements: &str) -> Result<Vec<Vec<String>>, String> {
+    pub(crate) async fn run(&mut self, statements: &str) -> Result<Vec<Vec<String>>, String> {
         match self {
             Self::Postgres(console) => console
                 .rows(statements)
@@ -46,7 +46,7 @@ impl Session {
     }
 
     /// An expression for a text. It is sent as hexadecimal digits, so that it stays text.
-    pub(super) fn text(&self, text: &str) -> String {
+    pub(crate) fn text(&self, text: &str) -> String {
         let digits: String = text.bytes().map(|byte| format!("{byte:02x}")).collect();
         match self {
             Self::Postgres(_) => format!("convert_from(decode('{digits}', 'hex'), 'UTF8')"),
