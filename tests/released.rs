@@ -16,6 +16,7 @@ mod revocations;
 mod sagas;
 mod servers;
 mod upgrade;
+mod votes;
 
 use std::path::PathBuf;
 

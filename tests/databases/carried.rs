@@ -2,7 +2,7 @@
 
 mod application;
 mod conditions;
-mod rig;
+pub(crate) mod rig;
 
 use std::time::Duration;
 

@@ -26,6 +26,7 @@ pub(super) enum Network {
     Outboxes = 10,
     Markers = 11,
     Outcomes = 12,
+    Votes = 13,
 }
 
 /// A cluster of which no process runs yet. Only one can run in a network at a time.

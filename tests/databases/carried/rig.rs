@@ -16,7 +16,7 @@ pub(super) enum Kind {
     Mariadb,
 }
 
-pub(super) enum Session {
+pub(crate) enum Session {
     Postgres(triumvir_postgres::Console),
     Mariadb(triumvir_mariadb::Console),
 }
@@ -32,7 +32,7 @@ pub(super) struct Rig {
 }
 
 impl Session {
-    pub(super) async fn open(url: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn open(url: &str) -> anyhow::Result<Self> {
         if url.starts_with("postgres") {
             let console = triumvir_postgres::Console::connect(url, Duration::from_secs(300)).await;
             return console.map(Self::Postgres).map_err(anyhow::Error::msg);
@@ -41,7 +41,7 @@ impl Session {
     }
 
     /// Returns the first value, or an empty text.
-    pub(super) async fn run(&mut self, statements: &str) -> anyhow::Result<String> {
+    pub(crate) async fn run(&mut self, statements: &str) -> anyhow::Result<String> {
         let rows = match self {
             Self::Postgres(console) => console.rows(statements).await?,
             Self::Mariadb(console) => console.rows(statements).await?,
