@@ -3,12 +3,14 @@ package triumvir
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
 
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/cluster"
+	"triumvir.dev/triumvir/internal/jsontext"
 	"triumvir.dev/triumvir/internal/tasks"
 )
 
@@ -161,4 +163,16 @@ func commitHere(ctx context.Context, voters []branch.Voter) (count int) {
 		}
 	}
 	return count
+}
+
+// noResults returns what the adapters would have answered: prepared work has the result null.
+func (t *Transaction) noResults(end phase) json.RawMessage {
+	if end != committed {
+		return nil
+	}
+	results := fields{}
+	for name := range t.parts {
+		results[name] = jsontext.Must(nil)
+	}
+	return jsontext.Must(results)
 }

@@ -34,11 +34,17 @@ type child struct {
 	Input json.RawMessage `json:"input"`
 }
 
-// A report is the field step of a commit.
+// A report is what a step has done.
 type report struct {
 	Result json.RawMessage `json:"result"`
 	choice
-	Next json.RawMessage `json:"next,omitempty"`
+}
+
+// A stepEnd is the field step of a commit.
+type stepEnd struct {
+	report
+	Passed json.RawMessage `json:"passed,omitempty"`
+	Next   json.RawMessage `json:"next,omitempty"`
 }
 
 func (c *choice) hasTimer() bool { return c.AfterMillis != nil || c.AtMillis != nil }

@@ -77,6 +77,7 @@ type Client struct {
 	drivers       map[string]Driver
 	onePhase      bool
 	commits       map[string]*branch.Commits // for each of drivers, unless it is a test's
+	idleSlots     sync.Map                   // a *worker.Idle for each kind of sagas that has had a worker
 	databases     sync.Map                   // those that were up at the last question
 	offers        branch.Offers
 	holders       pools.Holders

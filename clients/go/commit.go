@@ -81,7 +81,7 @@ func (t *Transaction) decide(ctx context.Context, work Work) (err error) {
 	if voters != nil {
 		end = unknown // in case the driver panics
 		if end, err = t.carry(ctx, voters); end != committing {
-			needsAbort = false
+			needsAbort, results = false, t.noResults(end)
 			return err
 		}
 	}
@@ -163,6 +163,9 @@ func (t *Transaction) logInterruption(ctx context.Context, outcome Outcome) {
 // abort lets the databases roll back, also after the end of ctx. The transaction is no longer open.
 func (t *Transaction) abort(ctx context.Context, cause error) (Outcome, error) {
 	step, isStuck := t.abortFields(cause)
+	if t.attempt != nil && t.attempt.Passed() != nil {
+		step["passed"] = t.attempt.Passed()
+	}
 	patience := abortPatience
 	if isStuck || t.attempt != nil && t.attempt.Level >= worker.LevelLeases {
 		// If this word is lost, the work is done again.

@@ -31,6 +31,8 @@ type SagaDescription struct {
 	// Cancel says what has become of the last cancel: accepted, uncertain or too-late. It is uncertain while a step runs
 	// that cannot be compensated. It is empty without a cancel, and below feature level 12.
 	Cancel string
+	// Reached has the later local steps that an attempt may have done without a report.
+	Reached []string
 	// StartedMillis is the time of its start, in Unix time.
 	StartedMillis int64 `json:"started_millis"`
 }

@@ -61,7 +61,7 @@ func (r *stepRun) decideLocal(ctx context.Context, store *store) error {
 	return err
 }
 
-// report commits what the marker holds, whatever this attempt has chosen.
+// report commits what the marker holds, whatever this attempt has chosen. Or it leaves that to a later step of the attempt.
 func (r *stepRun) report(ctx context.Context, marker *branch.Marker) error {
 	held, err := readMarker(marker.Value)
 	if err != nil {
@@ -69,6 +69,10 @@ func (r *stepRun) report(ctx context.Context, marker *branch.Marker) error {
 	}
 	if err := r.allows("the choice in the marker"); err != nil && held.isMade() {
 		return err
+	}
+	// Hooks follow the report.
+	if r.t.currentPhase() == committed && !held.isMade() && len(r.t.hooks) == 0 && r.GoAhead(ctx, held.Result) {
+		return nil
 	}
 	r.result, r.choice = held.Result, held.choice
 	_, err = r.client.commit(ctx, r.t)

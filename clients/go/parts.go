@@ -102,7 +102,7 @@ func (t *Transaction) document(wait string) []byte {
 	body := struct {
 		Parts        []fields `json:"parts"`
 		FirstAttempt string   `json:"first_attempt"`
-		Step         *report  `json:"step,omitempty"`
+		Step         *stepEnd `json:"step,omitempty"`
 		Wait         string   `json:"wait,omitempty"`
 		votes
 	}{Parts: []fields{}, FirstAttempt: t.firstAttempt, Wait: wait, votes: t.votes}
@@ -112,10 +112,10 @@ func (t *Transaction) document(wait string) []byte {
 		body.Parts = append(body.Parts, part)
 	}
 	if r := t.attempt; r != nil {
-		body.Step = &report{Result: r.result, choice: r.choice, Next: r.NextClaim()}
+		body.Step = &stepEnd{report{r.result, r.choice}, r.Passed(), r.NextClaim()}
 	} else if len(body.Parts) == 0 {
 		// Only a request with a step commits without parts.
-		body.Step = &report{}
+		body.Step = &stepEnd{}
 	}
 	return jsontext.Must(body)
 }

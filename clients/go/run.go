@@ -33,6 +33,7 @@ func (s *Saga) Work(ctx context.Context, plan Plan) error {
 	w := &worker.Worker{
 		Link: s.client.link, Kind: s.kind, Slots: cmp.Or(plan.Concurrency, 8), ClaimWait: claimWait,
 		Lease: time.Duration(body.LeaseMillis) * time.Millisecond, Body: jsontext.Must(body), Perform: p.perform,
+		RunsAhead: len(p.stores) > 0, Idle: worker.IdleOf(&s.client.idleSlots, s.kind),
 	}
 	if body.Worker, body.LeaseMillis = "", 0; !body.needsLevelNine() {
 		w.OlderBody = jsontext.Must(body)

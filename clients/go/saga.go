@@ -15,6 +15,7 @@ import (
 	"triumvir.dev/triumvir/internal/jsontext"
 	"triumvir.dev/triumvir/internal/released"
 	"triumvir.dev/triumvir/internal/tasks"
+	"triumvir.dev/triumvir/internal/worker"
 )
 
 const (
@@ -78,7 +79,20 @@ func (s *Saga) Start(ctx context.Context, key string, input any) (*SagaHandle, e
 	if err != nil {
 		return h, err
 	}
-	return h, h.change(ctx, "PUT", "", jsontext.Must(fields{"input": encoded}), &struct{}{})
+	return h, s.startAlone(ctx, h, fields{"input": encoded})
+}
+
+// startAlone takes the claim of a free slot along, if this client has a worker for the saga.
+func (s *Saga) startAlone(ctx context.Context, h *SagaHandle, body fields) error {
+	var answer struct{ Next json.RawMessage }
+	if idle, hasWorker := s.client.idleSlots.Load(s.kind); hasWorker {
+		claim, passOn := idle.(*worker.Idle).Borrow()
+		defer func() { passOn(answer.Next) }()
+		if claim != nil {
+			body["claim"] = claim
+		}
+	}
+	return h.change(ctx, "PUT", "", jsontext.Must(body), &answer)
 }
 
 // A start waits for the commit of its transaction.

@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .type_attribute("MarkersResponse", "#[derive(serde::Deserialize)]")
         .type_attribute("MarkerStatements", "#[derive(serde::Deserialize)]")
+        .type_attribute("StepAhead", "#[derive(serde::Serialize)]")
         .type_attribute(
             "CarriedStatements",
             "#[derive(serde::Serialize, serde::Deserialize)]",

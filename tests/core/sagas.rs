@@ -1,5 +1,6 @@
 //! Sagas, with the test in the place of application and worker.
 
+mod ahead;
 pub(crate) mod api;
 mod cancels;
 mod client;

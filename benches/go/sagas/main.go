@@ -1,10 +1,12 @@
 // A saga of three steps over two PostgreSQL servers: with each of Triumvir's kinds of steps, and with DBOS.
 //
-//	go run -C benches/go/sagas . -binary PATH [-kills]
+//	go run -C benches/go/sagas . -binary PATH [-kills | -earlier PATH]
 //
 // It starts the servers and three replicas on the loopback interface, all with fsync. Their data is below TMPDIR, which
 // should be on a real disk. A client starts a saga, and waits for its end. The clients share one process with the worker,
 // as DBOS's do. At the end, it checks that each step has happened once for each saga.
+//
+// With -earlier, it compares only local steps: with those on a second cluster, of that program.
 //
 // With -kills, it measures the longest saga while the leader or one of two worker processes is killed.
 package main
@@ -31,9 +33,10 @@ const (
 
 var (
 	binary   = flag.String("binary", "triumvir", "triumvir, with the adapter for PostgreSQL, as an absolute path")
+	earlier  = flag.String("earlier", "", "compare local steps with this other triumvir")
 	rounds   = flag.Int("rounds", 9, "how often each figure is measured")
 	duration = flag.Duration("time", 3*time.Second, "of each measurement")
-	port     = flag.Int("port", 22850, "the first of 103")
+	port     = flag.Int("port", 22850, "the first of 113")
 	kills    = flag.Bool("kills", false, "measure the longest saga after kills")
 	isWorker = flag.Bool("worker", false, "be a worker of -kills")
 
@@ -43,7 +46,7 @@ var (
 func main() {
 	flag.Parse()
 	if *isWorker {
-		newShop().work(context.Background(), localSteps)
+		newShop(0).work(context.Background(), localSteps)
 		return
 	}
 	defer cleanUp()
@@ -51,7 +54,7 @@ func main() {
 	signal.Notify(interrupted, os.Interrupt, syscall.SIGTERM)
 	go func() { check(fmt.Errorf("%v", <-interrupted)) }()
 	startServers()
-	s := newShop()
+	s := newShop(0)
 	s.createTables()
 	if *kills {
 		measureKills(s)
@@ -105,12 +108,17 @@ func (s side) measure(clients int) (figure float64) {
 }
 
 func compare(s *shop) {
-	sides := []side{
-		s.side("Triumvir, local steps", localSteps),
-		s.dbosSide("DBOS, with a system database", false),
-		s.dbosSide("DBOS, with its tables in orders", true),
-		s.side("Triumvir, transactions", transactions),
-		s.side("Triumvir, calls made idempotent by hand", calls),
+	sides := []side{s.side("Triumvir, local steps", localSteps)}
+	if *earlier != "" {
+		startEarlier()
+		sides = append(sides, newShop(earlierPorts).side("the earlier program, local steps", localSteps))
+	} else {
+		sides = append(sides,
+			s.dbosSide("DBOS, with a system database", false),
+			s.dbosSide("DBOS, with its tables in orders", true),
+			s.side("Triumvir, transactions", transactions),
+			s.side("Triumvir, calls made idempotent by hand", calls),
+		)
 	}
 	for _, side := range sides {
 		side.measure(clientsMax)

@@ -91,10 +91,25 @@ func startPostgres(name string, port int) {
 	})
 }
 
+// The ports of the earlier program are so far above those of today's.
+const earlierPorts = 10
+
+func replicaCommand(program, name string, above, at int) *exec.Cmd {
+	return exec.Command(program, "server", "--replica", fmt.Sprint(at+1), "--http-listen", address(above+100+at), "--data", filepath.Join(directory, name),
+		"--initial-cluster", fmt.Sprintf("1=%s,2=%s,3=%s", address(above), address(above+1), address(above+2)))
+}
+
+// startEarlier starts a cluster without adapters, which local steps do not need.
+func startEarlier() {
+	for at := range replicas {
+		name := fmt.Sprint("earlier-", at+1)
+		start(name, replicaCommand(*earlier, name, earlierPorts, at), os.Kill)
+	}
+}
+
 func startReplica(at int) {
 	name := fmt.Sprint("replica-", at+1)
-	command := exec.Command(*binary, "server", "--replica", fmt.Sprint(at+1), "--http-listen", address(100+at),
-		"--initial-cluster", fmt.Sprintf("1=%s,2=%s,3=%s", address(0), address(1), address(2)), "--data", filepath.Join(directory, name))
+	command := replicaCommand(*binary, name, 0, at)
 	for _, database := range databases {
 		command.Args = append(command.Args, "--database", database+"="+url(database, "postgres"))
 	}

@@ -42,9 +42,10 @@ func openPool(server, database string) *pgxpool.Pool {
 	return must(pgxpool.New(context.Background(), fmt.Sprint(url(server, database), "&pool_max_conns=", clientsMax+4)))
 }
 
-func newShop() *shop {
+// newShop uses the replicas whose ports are so far above the usual ones.
+func newShop(above int) *shop {
 	s := &shop{pools: map[string]*pgxpool.Pool{}, joined: map[string]*triumvirpgx.Pool{}}
-	config := triumvir.Config{Replicas: []string{address(100), address(101), address(102)}, Databases: map[string]any{}, Logger: quiet}
+	config := triumvir.Config{Replicas: []string{address(above + 100), address(above + 101), address(above + 102)}, Databases: map[string]any{}, Logger: quiet}
 	for _, name := range databases {
 		s.pools[name] = openPool(name, "postgres")
 		s.joined[name] = triumvirpgx.Wrap(s.pools[name])

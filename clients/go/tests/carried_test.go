@@ -12,6 +12,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -21,9 +22,9 @@ import (
 	"triumvir.dev/triumvir"
 )
 
-// canCarry reports whether the server is PostgreSQL, or MariaDB without Galera.
+// canCarry reports whether the server is PostgreSQL, or MariaDB without Galera, and the cluster makes offers.
 func canCarry() bool {
-	return !isMySQL || isMariaDB() && !hasRow("orders", "show variables where variable_name = 'wsrep_on' and value = 'ON'")
+	return os.Getenv("WITHHOLD_OFFERS") == "" && (!isMySQL || isMariaDB() && !hasRow("orders", "show variables where variable_name = 'wsrep_on' and value = 'ON'"))
 }
 
 func onlyWithCarriedVotes(t *testing.T) {
@@ -73,6 +74,7 @@ func (s *shop) commitsOnce(r row, work triumvir.Work) (id string) {
 	ok(s.t, s.Transact(s.t.Context(), func(ctx Context, txn *Transaction) error {
 		return cmp.Or(work(ctx, txn), txn.OnCommit(func() {
 			id, hooks = txn.ID(), hooks+1
+			ok(s.t, txn.Result("orders", new(any)))
 			until(s.t, "the row is there", func() bool { return hasRow("orders", r.query()) })
 		}))
 	}))

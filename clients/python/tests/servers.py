@@ -45,7 +45,9 @@ def query(database, statement):
 
 @functools.cache
 def can_carry():
-    """Whether this kind of server has carried votes."""
+    """Whether this kind of server has carried votes, and the cluster makes offers."""
+    if os.environ.get("WITHHOLD_OFFERS"):
+        return False
     return not IS_MYSQL or "MariaDB" in query("orders", "select version()")[0][0]
 
 

@@ -54,6 +54,7 @@ def place(stack, client=None, then=None):
     order, hooks = Order(stack), []
     order.place(program, client)
     assert order.is_placed() and len(hooks) == 1
+    assert hooks[0].results["orders"] is None
     return hooks[0]
 
 

@@ -1,5 +1,6 @@
 //! Starts, reads and signals sagas. docs/use/sagas.md explains them.
 
+mod ahead;
 mod flow;
 mod local;
 mod operators;

@@ -14,6 +14,7 @@ mod revocations;
 mod saga_attempts;
 mod saga_doubts;
 mod saga_family;
+mod saga_runs;
 mod saga_starts;
 mod saga_successors;
 mod sagas;

@@ -383,6 +383,14 @@ rules! {
     overlap_ignored,
     /// S40: a schedule loses its pause and its policy when earlier code declares it again.
     declaration_resets,
+    /// S41: the steps that a lost run could reach count as not handed out.
+    run_forgotten,
+    /// S43: an operator's skip chooses another step than the one which a lost run may have done.
+    skip_leaves_run,
+    /// S43: an operator moves a saga to a plan without the steps that a lost run may have done.
+    move_leaves_run,
+    /// S44: a run's report that is sent again moves its saga again.
+    run_passed_twice,
 }
 
 #[cfg(feature = "mutants")]

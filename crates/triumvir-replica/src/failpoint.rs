@@ -20,6 +20,12 @@ fn action(point: &str) -> Option<String> {
     None
 }
 
+/// Whether the tests of a package want the adapters to vote. Unlike `FAILPOINTS`, this variable reaches the replicas of
+/// `triumvir dev`.
+pub(crate) fn withholds_offers() -> bool {
+    std::env::var_os("WITHHOLD_OFFERS").is_some()
+}
+
 /// Whether the step at `point` is left out.
 pub(crate) fn skips(point: &str) -> bool {
     action(point).is_some_and(|word| word == "skip")

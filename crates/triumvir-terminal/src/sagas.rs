@@ -83,7 +83,11 @@ pub fn reasons(saga: &SagaView) -> impl Iterator<Item = (&'static str, &str)> {
         .unheard
         .iter()
         .map(|wait| ("unheard signal", Some(wait)));
-    let texts = all.into_iter().chain(unheard);
+    let reached = saga
+        .reached
+        .iter()
+        .map(|step| ("may have run ahead to", Some(step)));
+    let texts = all.into_iter().chain(unheard).chain(reached);
     let held = match (saga.other_plan, saga.unserved, saga.throttled) {
         (true, true, _) => Some(("unserved", "the running workers have another plan")),
         (_, true, _) => Some(("unserved", "no running worker has this step")),

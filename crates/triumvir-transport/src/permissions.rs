@@ -65,6 +65,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Sagas/Renew", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Heartbeat", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Advance", &[Client, Operator]),
+("/triumvir.v1.Sagas/StartAndClaim", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Abort", &[Client, Operator]),
 
     // Each participant only under its own name.

@@ -17,6 +17,7 @@ pub use view::{
 pub use worker::{Code as StepCode, TIMEOUT_DEFAULT, Worker, claimant};
 #[doc(hidden)]
 pub use {
+    check::passed,
     flow::{schedule_name, signal_id, then},
     markers::{MARKERS_JSON, markers},
     view::{ChildView, QueuedView, ScheduleView},

@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    CARRIED_LEVEL + u32::from(is_successor())
+    AHEAD_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -112,6 +112,10 @@ pub const SEGMENT_LEVEL: u32 = 13;
 /// The feature level since which applications can carry votes. An earlier leader would adopt their transactions.
 #[doc(hidden)]
 pub const CARRIED_LEVEL: u32 = 14;
+
+/// The feature level since which workers run ahead through local steps, and a start can claim.
+#[doc(hidden)]
+pub const AHEAD_LEVEL: u32 = triumvir_protocol::sagas::AHEAD_LEVEL;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

@@ -4,7 +4,7 @@ use super::plans::service as release;
 use anyhow::ensure;
 use serde_json::{Value, json};
 use triumvir_tests::{FIRST, Setup, System, wait};
-use triumvir_wire::versions::DEPLOY_LEVEL;
+use triumvir_wire::versions::feature_level_max;
 
 use super::api::Orders;
 
@@ -12,7 +12,7 @@ pub(super) async fn start(setup: Setup) -> anyhow::Result<(System, Orders)> {
     let system = System::start_with(setup).await?;
     wait("the feature level", async || {
         let level = system.cluster.status(&FIRST).await?.feature_level;
-        Ok((level >= DEPLOY_LEVEL).then_some(()).ok_or(level))
+        Ok((level == feature_level_max()).then_some(()).ok_or(level))
     })
     .await?;
     let orders = Orders::at(&system, &FIRST)?;

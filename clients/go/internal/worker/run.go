@@ -19,6 +19,7 @@ const (
 	LevelPaths   = 9  // choices, heartbeats, and the field later
 	LevelFields  = 11 // the fields took_effect and number, and the statements for markers
 	LevelDeploys = 12 // searches, the policies and pauses of schedules, and separate room for the results of waits
+	LevelAhead   = 15 // runs of local steps, and the claim in a start
 )
 
 // The root package exports and documents these.
@@ -50,19 +51,22 @@ type Assignment struct {
 		RefusalUndoes       bool  `json:"refusal_undoes"`
 		Close               *string
 		ExpiredBeforeMillis int64 `json:"expired_before_millis"`
+		Ahead               []stepAhead
+		AheadMillis         int64 `json:"ahead_millis"`
 	}
 }
 
-// A Run is a worker's work on one attempt. Only the goroutine of its slot changes it.
+// A Run is a worker's work on one step of an attempt. Only the goroutine of its slot changes it.
 type Run struct {
 	*Worker
 	Assignment
 	// The context of the application's code ends with the attempt, or when that is lost. The commit may take longer.
 	Limited  context.Context
 	cancel   context.CancelCauseFunc
-	pulse    *pulse // that context, if the step is a call
-	next     *Run   // which the answer to its commit has brought
-	nextText string // of the claim in that commit
+	pulse    *pulse  // that context, if the step is a call
+	passed   *passed // if the attempt has several steps
+	next     *Run    // the next of those, or what the answer to its commit has brought
+	nextText string  // of the claim in that commit
 
 	isHandedBack atomic.Bool // once a heartbeat has told the call that its worker is stopping
 }
@@ -74,6 +78,15 @@ func (w *Worker) accept(ctx context.Context, claimed Assignment) *Run {
 	}
 	claimed.NowMillis = cmp.Or(claimed.NowMillis, time.Now().UnixMilli())
 	claimed.Level = cmp.Or(claimed.Level, released.Level(claimed.LeaseMillis > 0, claimed.Visit > 0))
+	w.level.Store(int64(claimed.Level))
+	r := w.hold(ctx, claimed)
+	if r.Local != nil && len(r.Local.Ahead) > 0 {
+		r.watchAhead(ctx)
+	}
+	return r
+}
+
+func (w *Worker) hold(ctx context.Context, claimed Assignment) *Run {
 	r := &Run{Worker: w, Assignment: claimed, nextText: cluster.RandomID()}
 	r.Limited, r.cancel = context.WithCancelCause(ctx)
 	if r.Level >= LevelLeases {
@@ -84,11 +97,18 @@ func (w *Worker) accept(ctx context.Context, claimed Assignment) *Run {
 
 // Follow takes the next attempt from the answer to a commit.
 func (r *Run) Follow(ctx context.Context, next json.RawMessage) {
-	var claimed Assignment
-	if r.Level >= LevelLeases && json.Unmarshal(next, &claimed) == nil {
-		claimed.ID, _ = cluster.CheckedID(claimed.ID) // Without one, the cluster hands the step out again.
-		r.next = r.accept(ctx, claimed)
+	if r.Level >= LevelLeases {
+		r.next = r.acceptNext(ctx, next)
 	}
+}
+
+func (w *Worker) acceptNext(ctx context.Context, next json.RawMessage) *Run {
+	var claimed Assignment
+	if json.Unmarshal(next, &claimed) != nil {
+		return nil
+	}
+	claimed.ID, _ = cluster.CheckedID(claimed.ID) // Without one, the cluster hands the step out again.
+	return w.accept(ctx, claimed)
 }
 
 // Timeout returns how long the attempt may take without heartbeats.
@@ -105,8 +125,12 @@ func (r *Run) Limit(isCall bool) (stop func()) {
 	return stop
 }
 
-// EndLease stops the renewals.
-func (r *Run) EndLease() { r.leases.remove(r.ID) }
+// EndLease stops the renewals, unless the attempt goes on to another step.
+func (r *Run) EndLease() {
+	if r.next == nil || r.next.ID != r.ID {
+		r.leases.remove(r.ID)
+	}
+}
 
 // Log adds the attempt to a message.
 func (r *Run) Log(ctx context.Context, level slog.Level, message string, more ...any) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"triumvir.dev/triumvir/internal/cluster"
@@ -31,9 +32,12 @@ type Worker struct {
 	ClaimWait time.Duration // for which a replica may hold the answer to a claim back
 	Body      []byte        // of a claim, without its own text
 	OlderBody []byte        // nil if the plan does not suit older replicas
+	RunsAhead bool          // whether it can go through local steps without a report
+	Idle      *Idle
 	Perform   func(context.Context, *Run)
 
 	running    context.Context // ends when it is to stop
+	level      atomic.Int64    // of its last attempt
 	leases     leases
 	hung       hung
 	markerSQL  json.RawMessage // once the cluster has handed it out
@@ -60,7 +64,7 @@ func (w *Worker) Work(ctx context.Context) error {
 	for i := range refusals {
 		tasks.Spawn(&slots, func() {
 			defer stop()
-			refusals[i] = w.serve(context.WithoutCancel(running))
+			refusals[i] = w.serve(context.WithoutCancel(running), i > 0)
 		})
 	}
 	slots.Wait()
@@ -75,8 +79,8 @@ func (w *Worker) Running() context.Context { return w.running }
 // Go calls f in a goroutine for which Work waits. Its context ends when the worker is to stop.
 func (w *Worker) Go(f func(context.Context)) { tasks.Spawn(&w.background, func() { f(w.running) }) }
 
-// serve is one slot: it claims and runs one attempt after another.
-func (w *Worker) serve(ctx context.Context) error {
+// serve is one slot: it claims and runs one attempt after another. One slot is never lent, so that no other saga waits.
+func (w *Worker) serve(ctx context.Context, mayLend bool) error {
 	var pause tasks.Backoff
 	for text := cluster.RandomID(); w.running.Err() == nil; {
 		if w.hung.isFull() {
@@ -92,14 +96,26 @@ func (w *Worker) serve(ctx context.Context) error {
 			continue
 		}
 		text, pause = cluster.RandomID(), tasks.Backoff{}
-		for r := w.accept(ctx, claimed); r != nil; r = r.next {
-			w.Perform(ctx, r)
-			r.cancel(nil)
-			// Another copy of its commit request may have got an attempt under that text.
-			text = r.nextText
+		r := w.accept(ctx, claimed)
+		for wasLent := false; r != nil; wasLent = true {
+			text, r = w.performAll(ctx, r), nil
+			if mayLend && w.level.Load() >= LevelAhead && w.running.Err() == nil && !w.hung.isFull() && (wasLent || w.Idle.wasMissed()) {
+				r = w.lend(ctx, text)
+			}
 		}
 	}
 	return nil
+}
+
+// performAll runs r and the steps that follow it. It returns the text for the next claim, because another copy of the
+// last commit request may have got an attempt under that.
+func (w *Worker) performAll(ctx context.Context, r *Run) (text string) {
+	for ; r != nil; r = r.next {
+		w.Perform(ctx, r)
+		r.cancel(nil)
+		text = r.nextText
+	}
+	return text
 }
 
 func (w *Worker) claim(ctx context.Context, text string) (claimed Assignment, err error) {
@@ -112,8 +128,10 @@ func (w *Worker) claim(ctx context.Context, text string) (claimed Assignment, er
 	isOlder := time.Since(w.metOlder) < olderFor
 	w.mu.Unlock()
 	if !isOlder {
-		err = send(fmt.Appendf(nil, `{"claim":"%s",%s`, text, w.Body[1:]))
-		isOlder = isTooNew(err)
+		err = send(fmt.Appendf(nil, `{%s`, w.claimFields(text)))
+		if isOlder = isTooNew(err); isOlder {
+			w.level.Store(0)
+		}
 		if isOlder && w.OlderBody == nil {
 			return claimed, cluster.Advise(err, "A plan with a WaitAny, a Join, a History, AtOnce or PerSecond "+cluster.NeedsLevelNine)
 		}
@@ -139,7 +157,20 @@ func (r *Run) NextClaim() []byte {
 	if r.Level < LevelLeases || r.running.Err() != nil || r.hung.isFull() {
 		return nil
 	}
-	return fmt.Appendf(nil, `{"kind":"%s","claim":"%s",%s`, r.Kind, r.nextText, r.Body[1:])
+	return r.claimIn(r.nextText)
+}
+
+// claimIn returns a claim that is a part of another request.
+func (w *Worker) claimIn(text string) []byte {
+	return fmt.Appendf(nil, `{"kind":"%s",%s`, w.Kind, w.claimFields(text))
+}
+
+// claimFields returns a claim without its first brace. Earlier replicas refuse the field ahead.
+func (w *Worker) claimFields(text string) []byte {
+	if w.RunsAhead && w.level.Load() >= LevelAhead {
+		return fmt.Appendf(nil, `"claim":"%s","ahead":true,%s`, text, w.Body[1:])
+	}
+	return fmt.Appendf(nil, `"claim":"%s",%s`, text, w.Body[1:])
 }
 
 // heed logs what a claim has brought. It returns err if that ends the worker.

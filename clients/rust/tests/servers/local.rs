@@ -1,5 +1,6 @@
 //! Local steps, for each library.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,6 +124,64 @@ pub(crate) async fn the_marker_of_another_attempt_decides<L: Library>() -> Resul
     }
     assert_eq!(shop.counters().await?, [0, 0]);
     Ok(())
+}
+
+/// On a busy machine, a run may end after any step. So sagas are repeated until each input has had one.
+pub(crate) async fn one_attempt_runs_through_local_steps<L: Library>() -> Result<()> {
+    let (server, shop) = Shop::<L>::for_local_steps().await?;
+    let ran_ahead = std::sync::Mutex::new(BTreeSet::new());
+    let saga = shop
+        .triumvir
+        .saga::<String>(&shop.table)
+        .local("a", &shop.stock, async |tx, step| {
+            L::send(&tx, &shop.stock, &shop.addition(1)).await?;
+            Ok(step.txn().to_string())
+        })
+        .undo(async |tx, _| L::send(&tx, &shop.stock, &shop.addition(-1)).await)
+        .local("b", &shop.stock, async |tx, step| {
+            if step.result::<String>("a")? == step.txn().to_string() {
+                ran_ahead.lock().unwrap().insert(step.input.clone());
+            }
+            L::send(&tx, &shop.stock, &shop.addition(10)).await?;
+            match &*step.input {
+                "refuses" => return Err(step.refuse("no")),
+                "fails" if step.number() == 1 => bail!("once"),
+                "ends" => step.end(),
+                "is slow" => {
+                    while shop
+                        .triumvir
+                        .client()
+                        .sagas()
+                        .describe(&step.saga)
+                        .await?
+                        .step
+                        != "b"
+                    {}
+                }
+                _ => {}
+            }
+            Ok(100)
+        })
+        .local("c", &shop.stock, async |tx, step| {
+            L::send(&tx, &shop.stock, &shop.addition(step.result("b")?)).await
+        });
+    let inputs = ["goes on", "refuses", "fails", "ends", "is slow"];
+    for round in 1..100 {
+        for input in inputs {
+            saga.start(&format!("{round} {input}"), &input.to_owned())
+                .await?;
+        }
+        run(&server, &saga, &[]).await?;
+        assert_eq!(shop.counters().await?, [0, round * (3 * 111 + 11)]);
+        assert_eq!(
+            shop.saga(&format!("{round} fails")).await?.failed[0].step,
+            "b"
+        );
+        if ran_ahead.lock().unwrap().len() == inputs.len() {
+            return Ok(());
+        }
+    }
+    bail!("only these have run ahead: {ran_ahead:?}")
 }
 
 pub(crate) async fn local_work_cannot_commit_without_its_marker<L: Library>() -> Result<()> {

@@ -38,6 +38,7 @@ macro_rules! contract {
         ], local: [
             a_local_step_commits_once_and_is_compensated
             the_marker_of_another_attempt_decides
+            one_attempt_runs_through_local_steps
             local_work_cannot_commit_without_its_marker
             a_local_step_with_too_large_a_result_has_no_effect
             expired_markers_are_deleted

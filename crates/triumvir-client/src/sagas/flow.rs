@@ -159,6 +159,7 @@ impl StepAttempt {
             kind: self.saga.split('/').next().unwrap_or_default().into(),
             txn: ids::txn_bytes(self.txn()),
             progress: flow.unstored.clone(),
+            passed: None,
         }
     }
 

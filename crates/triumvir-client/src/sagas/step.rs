@@ -13,6 +13,7 @@ use triumvir_wire::v1::saga_step::Kind;
 use triumvir_wire::versions::{FIELDS_LEVEL, FLOW_LEVEL};
 use triumvir_wire::{Applied, Code, Failure, Reason, ids, released, v1};
 
+use super::ahead::Run;
 use super::flow::Flow;
 use super::{SagaPlan, Sagas, Stub, millis, random_id};
 use crate::call::CallError;
@@ -58,6 +59,7 @@ pub struct StepAttempt {
     /// The cluster's feature level, which says what this worker may send.
     pub(super) level: u32,
     pub(super) local: Option<v1::LocalAttempt>,
+    pub(super) run: Option<Arc<Run>>,
     /// The saga's other data has at least so many bytes.
     pub(super) used_bytes: usize,
     /// Whether the step has its effect before the commit request, as a call or a local step does.
@@ -184,6 +186,7 @@ impl Sagas<'_> {
             lease: Duration::from_millis(wire.lease_millis),
             level,
             local: wire.local,
+            run: None,
             used_bytes,
             acts_alone,
         })
@@ -296,6 +299,7 @@ impl StepAttempt {
             outside: Vec::new(),
             result,
             then: self.chosen().map_err(CommitError::Refused)?,
+            passed: self.passed().map_err(CommitError::Refused)?,
         };
         let sagas = self.client.sagas();
         let answer = if claim.is_some() {
@@ -369,6 +373,7 @@ impl StepAttempt {
             }),
             release: Some(v1::SagaRelease { why: Some(why) }),
             traceback: self.flow().traceback.clone(),
+            passed: self.passed()?,
         };
         let send = |mut stub: Stub, request| async move { stub.abort(request).await };
         let answer = self

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use triumvir_protocol::TxnId;
 use triumvir_wire::{Code, Failure, ids, v1};
 
+use super::ahead::Run;
 use super::step::Sequel;
 use super::{SagaPlan, Sagas, StepAttempt, StepError, Stub};
 use crate::Client;
@@ -28,7 +29,11 @@ impl Sagas<'_> {
     where
         F: Future<Output = Result<Value, StepError>>,
     {
-        let (mut claim, mut notice) = (plan.claim(plan.lease), String::new());
+        let new_claim = || v1::ClaimRequest {
+            ahead: true,
+            ..plan.claim(plan.lease)
+        };
+        let (mut claim, mut notice) = (new_claim(), String::new());
         loop {
             let claimed = match self.send_claim(claim.clone(), CLAIM_WAIT).await {
                 Ok(claimed) => claimed,
@@ -42,11 +47,13 @@ impl Sagas<'_> {
             if claimed.notice != notice && !claimed.notice.is_empty() {
                 tracing::warn!(plan.kind, "{}", claimed.notice);
             }
-            (claim, notice) = (plan.claim(plan.lease), claimed.notice);
-            let mut next = claimed.attempt;
+            (claim, notice) = (new_claim(), claimed.notice);
+            let (mut next, mut run) = (claimed.attempt, None);
             while let Some(wire) = next {
+                run = Run::of(&wire, run);
                 next = match self.read_attempt(plan, wire).await {
-                    Ok(step) => {
+                    Ok(mut step) => {
+                        step.run.clone_from(&run);
                         let begun = catch_unwind(AssertUnwindSafe(|| work(step.clone())));
                         self.perform(plan, &claim, &step, unless_panicked(begun))
                             .await
@@ -56,7 +63,7 @@ impl Sagas<'_> {
                 };
                 // Otherwise a lost answer may have had an attempt, which only the same claim finds.
                 if next.is_some() {
-                    claim = plan.claim(plan.lease);
+                    claim = new_claim();
                 }
             }
         }
@@ -91,6 +98,10 @@ impl Sagas<'_> {
                 plan.lease / 4,
             ));
         }
+        let mut reporting = JoinSet::new();
+        if step.run.is_some() {
+            reporting.spawn(step.clone().report_in_time(plan.kind.clone()));
+        }
         let done = tokio::select! {
             biased;
             done = work => Some(done),
@@ -105,6 +116,9 @@ impl Sagas<'_> {
             );
             Err(StepError::Failed("the step did not end in time".to_owned()))
         });
+        if let Some(next) = done.as_ref().ok().and_then(|_| step.go_ahead()) {
+            return Some(next);
+        }
         let mut sequel = Sequel::default();
         let failed = match done {
             Ok(result) => {

@@ -23,6 +23,7 @@ macro_rules! mutants {
     };
 }
 
+mod ahead;
 mod cancels;
 mod clients;
 mod deploys;

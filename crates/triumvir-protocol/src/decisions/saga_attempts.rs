@@ -67,17 +67,18 @@ impl Decisions {
         })
     }
 
-    /// What the saga of the attempt `txn` will need from a worker if that commits now. `then` is that of a Result which is
+    /// What the saga of the attempt `txn` will need from a worker if that commits now. `passed` and `then` are those of records which are
     /// not applied yet. A step that it has done before is left out, so that a loop does not keep its worker.
     #[doc(hidden)]
     pub fn need_after(
         &self,
         txn: TxnId,
+        passed: &[Arc<str>],
         then: Option<&Then>,
         now: u64,
     ) -> Option<(SagaName, Need)> {
-        let name = self.sagas.attempts().get(&txn)?;
-        let mut saga = self.sagas.get(name)?.clone();
+        let (name, saga) = self.after_passing(txn, passed).ok()?;
+        let mut saga = saga.into_owned();
         let attempt = saga.attempt.take()?;
         let end = (NO_VALUE.into(), then.unwrap_or(&attempt.then));
         saga.finish(self.saga_rules(), Some(txn), end, now);
@@ -91,16 +92,25 @@ impl Decisions {
         &self,
         txn: TxnId,
         has_parts: bool,
+        result: (&str, &'a Then),
+    ) -> Result<(), (Refusal, &'a str)> {
+        self.check_result_after(txn, &[], has_parts, result)
+    }
+
+    /// The same, if a Passed record with these results precedes it.
+    #[doc(hidden)]
+    pub fn check_result_after<'a>(
+        &self,
+        txn: TxnId,
+        passed: &[Arc<str>],
+        has_parts: bool,
         (value, then): (&str, &'a Then),
     ) -> Result<(), (Refusal, &'a str)> {
-        let Some((name, saga)) = self
-            .sagas
-            .attempts()
-            .get(&txn)
-            .zip(self.sagas.attempted(txn))
-        else {
-            let is_bound = self.sagas.is_bound(txn).then_some(());
-            return is_bound.ok_or((Refusal::NotBound, ""));
+        let (name, saga) = match self.after_passing(txn, passed) {
+            Ok(found) => found,
+            // It only starts or signals sagas.
+            Err(Refusal::NotBound) if self.sagas.is_bound(txn) => return Ok(()),
+            Err(refusal) => return Err((refusal, "")),
         };
         let first = saga
             .attempt
@@ -118,7 +128,7 @@ impl Decisions {
             None if saga.is_foreign(self.rules, then) => Refusal::OtherRelease,
             None => {
                 saga.check_goto(self.saga_rules(), then.goto.as_ref())?;
-                return self.check_children((name, saga), then);
+                return self.check_children((name, &saga), then);
             }
         };
         Err((refusal, ""))

@@ -101,6 +101,7 @@ impl Decisions {
             }
             SagaRecord::Erase(name) => self.apply_erase(name),
             SagaRecord::Pause(name, paused) => self.apply_pause(name, paused),
+            SagaRecord::Passed(txn, results) => self.apply_passed(txn, &results),
             SagaRecord::Tagged(tags, record) => self.apply_tagged(now, tags, *record),
             SagaRecord::Retry(name) | SagaRecord::Skip(name, _) if self.waits_for_close(&name) => {
                 Err(Refusal::RestoreOpen)

@@ -30,6 +30,14 @@ impl Saga {
         answer
     }
 
+    /// It has passed its pivot, so nothing undoes it any more.
+    pub(super) fn drop_cause(&mut self, rules: Rules) {
+        self.cause = None;
+        if !rules.late_cancel_unreported() {
+            self.cancel = self.cancel.map(|_| Cancel::TooLate);
+        }
+    }
+
     /// Whether the answer of a call decides alone how it ends. That is not known of a last call, which may choose another step.
     fn is_in_pivot_call(&self) -> bool {
         let is_it = self
@@ -41,9 +49,9 @@ impl Saga {
     /// Whether an accepted cancel can still fail: for a step that has begun, or for a child that may have passed its pivot.
     #[doc(hidden)]
     pub fn is_cancel_uncertain(&self) -> bool {
+        let mut begun = self.current().into_iter().chain(self.reached());
         let mut children = self.family.children.iter().map(|child| child.state);
-        let is_in_doubt = !self.path.back
-            && self.current().is_some_and(|step| step.pivot || !step.undo)
+        let is_in_doubt = !self.path.back && begun.any(|step| step.pivot || !step.undo)
             || children.any(|state| !matches!(state, ChildState::Finished | ChildState::Undone));
         self.cancel == Some(Cancel::Accepted) && self.ended.is_none() && is_in_doubt
     }

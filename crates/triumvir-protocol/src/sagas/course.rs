@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::family::Waited;
 use super::{
-    Attempt, Binding, Cancel, Claimant, CurrentStep, Declared, Move, MoveKind, NO_VALUE, Offer,
-    Refusal, Saga, Skip, Step, StepKind, Stuck, Then, Trails,
+    AHEAD_MILLIS, Attempt, Binding, Claimant, CurrentStep, Declared, Move, MoveKind, NO_VALUE,
+    Offer, Refusal, Saga, Skip, Step, StepKind, Stuck, Then, Trails,
 };
 use crate::{Rules, TxnId};
 
@@ -71,10 +71,7 @@ impl Saga {
     /// Turns back if there is a cause, and the current step allows it. Returns whether the saga has moved.
     fn turn(&mut self, rules: Rules, declared: &Declared, now: u64) -> bool {
         if self.is_past_pivot() && !rules.undo_after_pivot() && !self.undoes_last(rules, declared) {
-            self.cause = None;
-            if !rules.late_cancel_unreported() {
-                self.cancel = self.cancel.map(|_| Cancel::TooLate);
-            }
+            self.drop_cause(rules);
         } else if self.time_limit().is_some_and(|limit| limit <= now) {
             self.cause = Some(Self::TOO_LATE.into());
         }
@@ -218,9 +215,14 @@ impl Saga {
             self.path.at -= 1;
         } else {
             let result = Some(result).filter(|value| **value != *NO_VALUE);
+            let before = self.step.clone();
             self.count_run(now);
             self.note(MoveKind::Done, txn, result, now);
             self.go_on(rules, then, now);
+            // No run goes on after a choice.
+            if *then == Then::default() && !rules.run_forgotten() {
+                self.step.inherit(&before);
+            }
         }
     }
 
@@ -335,15 +337,19 @@ impl Saga {
             self.step.failures.min(TIMEOUT_DOUBLINGS)
         };
         self.step.postponed = false;
+        let runs_ahead = by.as_mut().is_some_and(|by| self.grant_run(by, now));
+        let time = (timeout << doublings).saturating_add(if runs_ahead { AHEAD_MILLIS } else { 0 });
         self.attempt = Some(Box::new(Attempt {
             then: Then::default(),
             beat: None,
             progress_number: 0,
+            runs_ahead,
+            passed: 0,
             binding: Binding {
                 txn,
                 committed: false,
             },
-            until: now.saturating_add(timeout << doublings),
+            until: now.saturating_add(time),
             result: None,
             began: by.as_ref().map_or(0, |_| now),
             by,
@@ -403,9 +409,13 @@ impl Saga {
             ..Then::default()
         };
         let is_checked = !skip.force && !self.restored && !rules.skip_beside_attempt();
+        let leaves_run =
+            then.goto.is_some() && !self.reached().is_empty() && !rules.skip_leaves_run();
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
-            _ if is_checked && self.has_stray_attempt(now) => return Err(Refusal::StrayAttempt),
+            _ if is_checked && (leaves_run || self.has_stray_attempt(now)) => {
+                return Err(Refusal::StrayAttempt);
+            }
             Some(result) if !self.has_room_for_result(rules, &result) => {
                 return Err(Refusal::TooLarge);
             }

@@ -35,6 +35,8 @@ pub struct CurrentStep {
     pub took_effect: bool,
     /// The local step may have the marker of a worker whose choice the saga must not follow.
     pub has_foreign_marker: bool,
+    /// How many steps from this one on a run may have done without a report, or may still do. It is 0 without such a run.
+    pub reach: u32,
 }
 
 impl CurrentStep {

@@ -65,13 +65,14 @@ impl Saga {
         self.attempt.as_ref()?.by.as_ref()?.deployed.as_ref()
     }
 
-    /// The list and the position about which the result of the attempt that is out is evidence. After a failure, a local step
+    /// The list and the position about which the result of the attempt that is out is evidence. After a failure or a lost run, a local step
     /// may only report the marker of another release.
     pub(crate) fn witnessed(&self) -> Option<(u64, usize)> {
         let name = &self.current()?.name;
+        let is_first = self.step.failures == 0 && (self.step.reach == 0 || self.runs_ahead());
         match self
             .deployed()
-            .filter(|_| self.step.failures == 0 || !self.is_at(StepKind::Local))?
+            .filter(|_| is_first || !self.is_at(StepKind::Local))?
         {
             Deployed::Same(list) => Some((*list, self.path.position()?)),
             Deployed::Other(plan) => Some((
@@ -143,7 +144,11 @@ impl Saga {
         }
         let has_same_next =
             are_named_alike(self.steps().get(place.at + 1), new.steps.get(here + 1));
-        if place.may_be_marked && self.step.quiet.is_some() && !has_same_next {
+        let task = |step: &Step| step.task(false);
+        let following = new.steps[here + 1..].iter().take(self.reached().len());
+        let leaves_run =
+            !following.map(task).eq(self.reached().iter().map(task)) && !rules.move_leaves_run();
+        if place.may_be_marked && self.step.quiet.is_some() && !has_same_next || leaves_run {
             return Err(Refusal::StrayAttempt);
         }
         self.take_plan(&new);

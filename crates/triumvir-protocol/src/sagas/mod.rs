@@ -6,6 +6,7 @@
 //! All times are milliseconds since the Unix epoch, and all durations are milliseconds. Inputs, results and signals are
 //! JSON texts that the core does not read.
 
+mod ahead;
 mod cancel;
 mod course;
 mod current;
@@ -39,6 +40,7 @@ pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
 pub use table::{Counts, Kind, Sagas, Tombstone};
 #[doc(hidden)]
 pub use {
+    ahead::{AHEAD_LEVEL, AHEAD_MILLIS, Ahead},
     cancel::Cancel,
     current::CurrentStep,
     deploys::{DEPLOY_LEVEL, Deployed},

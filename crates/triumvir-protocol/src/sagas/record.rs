@@ -118,6 +118,9 @@ pub enum SagaRecord {
     /// A Start, Send, Cancel or Terminate, with more about its request.
     #[doc(hidden)]
     Tagged(Tags, Box<SagaRecord>),
+    /// The run that is this attempt has done steps with these results, and ends with the next one. Since feature level 15.
+    #[doc(hidden)]
+    Passed(TxnId, Vec<Arc<str>>),
 }
 
 impl SagaRecord {
@@ -161,6 +164,9 @@ pub struct Claimant {
     /// Its plan. Since feature level 12.
     #[doc(hidden)]
     pub deployed: Option<Deployed>,
+    /// The steps that it can run ahead through, each as the bit of its position. Since feature level 15.
+    #[doc(hidden)]
+    pub ahead: u32,
 }
 
 /// What a worker has for a saga.
@@ -329,4 +335,10 @@ pub enum Refusal {
     #[doc(hidden)]
     #[error("no schedule has this name")]
     UnknownSchedule,
+    /// The worker has broken the rules of a run, so the log cannot tell which steps are done.
+    #[doc(hidden)]
+    #[error(
+        "the worker has passed more steps than its attempt has, or has reported two numbers of them"
+    )]
+    BeyondRun,
 }

@@ -120,6 +120,12 @@ pub struct Attempt {
     /// The highest number of a progress in its heartbeats.
     #[doc(hidden)]
     pub progress_number: u64,
+    /// It is a run, and its worker has not said how far it has come.
+    #[doc(hidden)]
+    pub runs_ahead: bool,
+    /// How many steps its run had done before the current one.
+    #[doc(hidden)]
+    pub passed: u32,
 }
 
 /// The end of a step or of a compensation.

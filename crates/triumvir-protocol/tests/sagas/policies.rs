@@ -9,6 +9,7 @@ fn with_policy(steps: &[Step], policy: Policy) -> Log {
     let (worker, lease) = ("w".into(), Some(2000));
     Log {
         by: Some(Claimant {
+            ahead: 0,
             deployed: None,
             worker,
             lease,

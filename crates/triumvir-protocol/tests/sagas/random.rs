@@ -123,6 +123,14 @@ impl Dice {
         }
     }
 
+    fn passed(&mut self, value: Arc<str>) -> SagaRecord {
+        SagaRecord::Passed(self.txn(), vec![value; self.rng.below(3)])
+    }
+
+    fn runs_ahead(&mut self) -> bool {
+        self.state.feature_level() >= AHEAD_LEVEL && !self.rng.chance(4)
+    }
+
     fn deploys(&self) -> bool {
         self.state.saga_rules().deploys
     }
@@ -132,14 +140,17 @@ impl Dice {
         names.retain(|_| !self.deploys() || !self.rng.chance(5));
         let step = |name: &&str| Step {
             name: (*name).into(),
-            kind: self.pick(&[
-                StepKind::Step,
-                StepKind::Step,
-                StepKind::Call,
-                StepKind::Wait,
-                StepKind::Local,
-                StepKind::Elsewhere,
-            ]),
+            kind: match self.runs_ahead() {
+                true => StepKind::Local,
+                false => self.pick(&[
+                    StepKind::Step,
+                    StepKind::Step,
+                    StepKind::Call,
+                    StepKind::Wait,
+                    StepKind::Local,
+                    StepKind::Elsewhere,
+                ]),
+            },
             undo: !self.rng.chance(3),
             pivot: self.rng.chance(6),
             within: self.pick(&[None, Some(0), Some(500), Some(u64::MAX)]),
@@ -168,8 +179,18 @@ impl Dice {
             (Some(task), _) => Offer::Task(task),
             (None, plan) => Offer::Plan(plan.into()),
         };
+        let mut deployed = self.deploys().then(|| Deployed::Other(self.plan().into()));
+        let mut ahead = 0;
+        if self.runs_ahead() {
+            let own = match &offer {
+                Offer::Plan(plan) => &plan.steps,
+                _ => self.state.sagas().get(&name).map_or(&[][..], Saga::steps),
+            };
+            (deployed, ahead) = (Some(Deployed::Same(list_of(own))), u32::MAX);
+        }
         let by = Claimant {
-            deployed: self.deploys().then(|| Deployed::Other(self.plan().into())),
+            deployed,
+            ahead,
             worker: "w".into(),
             lease: Some(2000),
             policy: Policy {
@@ -188,6 +209,25 @@ impl Dice {
         }
     }
 
+    fn about_plan(&mut self, kind: &str) -> SagaRecord {
+        match self
+            .state
+            .sagas()
+            .declared_for(kind)
+            .0
+            .keys()
+            .next()
+            .cloned()
+        {
+            Some(plan) => SagaRecord::Withdraw(kind.into(), plan),
+            None => SagaRecord::Declare {
+                kind: kind.into(),
+                plan: self.plan().into(),
+                keep: false,
+            },
+        }
+    }
+
     fn about_saga(&mut self) -> SagaRecord {
         let (name, value) = (name(self.rng.below(SAGAS)), self.value());
         let step = self.pick(&STEPS).into();
@@ -200,6 +240,7 @@ impl Dice {
                 txn: self.rng.chance(2).then(|| self.txn()),
             },
             3..10 => self.claim(name),
+            10..12 if self.runs_ahead() => self.passed(value),
             10..16 => SagaRecord::Result {
                 txn: self.txn(),
                 digest: self.rng.chance(2).then(|| self.digest()),
@@ -223,25 +264,7 @@ impl Dice {
             },
             19 if self.rng.chance(2) => SagaRecord::Cancel(name),
             20 if self.rng.chance(8) => SagaRecord::Terminate(name, "why".into()),
-            21 if self.rng.chance(2) => {
-                let kind = name.kind().into();
-                match self
-                    .state
-                    .sagas()
-                    .declared_for(name.kind())
-                    .0
-                    .keys()
-                    .next()
-                    .cloned()
-                {
-                    Some(plan) => SagaRecord::Withdraw(kind, plan),
-                    None => SagaRecord::Declare {
-                        kind,
-                        plan: self.plan().into(),
-                        keep: false,
-                    },
-                }
-            }
+            21 if self.rng.chance(2) => self.about_plan(name.kind()),
             19..22 => SagaRecord::Retry(name),
             _ => {
                 let (undo, result) = (self.rng.chance(2), self.pick(&[None, Some(value)]));
@@ -393,7 +416,11 @@ fn run(seed: u64) -> BTreeSet<String> {
     };
     for number in 0..500 {
         if seed >= 500 && number == 50 {
-            dice.apply(Record::FeatureLevel(DEPLOY_LEVEL));
+            dice.apply(Record::FeatureLevel(if seed < 750 {
+                DEPLOY_LEVEL
+            } else {
+                AHEAD_LEVEL
+            }));
         }
         dice.step();
         let table = dice.state.sagas();
@@ -414,6 +441,8 @@ fn run(seed: u64) -> BTreeSet<String> {
             );
             reached.insert(format!("{:?}", saga.state()));
             reached.extend((saga.path.repeats > 0).then(|| "loop".to_owned()));
+            let has_passed = saga.attempt.as_ref().is_some_and(|one| one.passed > 0);
+            reached.extend(has_passed.then(|| "run".to_owned()));
             reached.extend(
                 saga.family
                     .children
@@ -428,6 +457,6 @@ fn run(seed: u64) -> BTreeSet<String> {
 #[test]
 fn no_order_of_records_breaks_the_table_or_strands_a_saga() {
     let run = |seed| catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}"));
-    let reached: BTreeSet<_> = (0..750).flat_map(run).collect();
-    assert_eq!(reached.len(), 8 + 2 + 5, "not every state: {reached:?}");
+    let reached: BTreeSet<_> = (0..1000).flat_map(run).collect();
+    assert_eq!(reached.len(), 8 + 3 + 5, "not every state: {reached:?}");
 }

@@ -294,6 +294,7 @@ fn saga_bytes(record: &SagaRecord) -> usize {
             plan.steps.iter().chain(&plan.retired).map(bytes).sum()
         }
         SagaRecord::Skip(_, skip) => skip.result.as_deref().map_or(0, str::len),
+        SagaRecord::Passed(_, results) => results.iter().map(|value| value.len()).sum(),
         SagaRecord::Audited { action, record, .. } => action.len() + saga_bytes(record),
         _ => 0,
     }

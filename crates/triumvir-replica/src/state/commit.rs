@@ -37,11 +37,15 @@ pub(crate) struct Commit {
     pub(crate) reply: oneshot::Sender<Answered>,
 }
 
+/// The results of the steps that a run has done before its last one. Other attempts have `None`.
+pub(crate) type Passed = Option<Vec<Arc<str>>>;
+
 /// The result of a step, and what follows that step.
 #[derive(Clone, Debug)]
 pub(crate) struct StepResult {
     pub(crate) value: Arc<str>,
     pub(crate) then: Then,
+    pub(crate) passed: Passed,
 }
 
 impl Commit {

@@ -13,6 +13,7 @@ use triumvir_transport::Origin;
 use triumvir_wire::sagas::Worker;
 use triumvir_wire::{ApiError, v1};
 
+use super::commit::Passed;
 use super::trace_parent::TraceParent;
 
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, ApiError>>;
@@ -21,6 +22,8 @@ pub(crate) type Answer<T> = oneshot::Sender<Result<T, ApiError>>;
 #[derive(Debug)]
 pub(crate) enum SagaCall {
     Change(Change, Answer<v1::SagaDescription>),
+    /// The claim is dropped unless it gets the first step of the saga that starts.
+    StartAndClaim(Change, Answer<v1::SagaDescription>, WorkerCall),
     /// Answered when the saga has ended, or at that time.
     Describe(SagaName, Instant, Answer<v1::SagaDescription>),
     /// If the search takes too long, it comes back, and must be sent again.
@@ -32,6 +35,13 @@ pub(crate) enum SagaCall {
         Arc<str>,
         TxnId,
         Option<Progress>,
+        Answer<v1::HeartbeatResponse>,
+    ),
+    /// A run of this kind of sagas reports while its last step goes on.
+    Passed(
+        Arc<str>,
+        TxnId,
+        Vec<Arc<str>>,
         Answer<v1::HeartbeatResponse>,
     ),
     /// With an operator's action, it first withdraws the plans whose workers are gone.
@@ -101,6 +111,7 @@ pub(crate) struct ReleaseCall {
     pub(crate) txn: TxnId,
     pub(crate) how: Release,
     pub(crate) traceback: Option<Arc<str>>,
+    pub(crate) passed: Passed,
     pub(crate) origin: Origin,
     pub(crate) reply: Answer<()>,
 }
@@ -113,11 +124,20 @@ pub(crate) struct WorkerCall {
     pub(crate) by: Claimant,
     /// The same when the call is retried.
     pub(crate) nonce: u64,
-    /// It wants only the step that follows this attempt.
-    pub(crate) after: Option<TxnId>,
+    pub(crate) wants: Wanted,
     pub(crate) since: Instant,
     pub(crate) until: Instant,
     pub(crate) reply: Answer<v1::ClaimResponse>,
+}
+
+/// Which attempt a claim is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wanted {
+    Any,
+    /// The step that follows this attempt.
+    After(TxnId),
+    /// The first step of the saga that starts with the claim.
+    First,
 }
 
 /// A test wants time to pass.
@@ -138,7 +158,7 @@ impl SagaCall {
     /// The transaction that the call names.
     pub(crate) fn txn(&self) -> Option<TxnId> {
         match self {
-            Self::Change(change, _) => match &change.record {
+            Self::Change(change, _) | Self::StartAndClaim(change, ..) => match &change.record {
                 SagaRecord::Start { txn, .. } => *txn,
                 SagaRecord::Send { signal, .. } => signal.txn.map(|bound| bound.txn),
                 _ => None,

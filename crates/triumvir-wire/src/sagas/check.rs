@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use triumvir_protocol::Record;
-use triumvir_protocol::sagas::{DATA_MAX, NO_VALUE, Release, SagaName, Skip};
+use triumvir_protocol::sagas::{DATA_MAX, NO_VALUE, Release, STEPS_MAX, SagaName, Skip};
 
 use super::worker::WITHIN_MAX;
 use crate::{Code, Failure, document, v1};
@@ -59,6 +59,20 @@ pub fn value(field: &str, json: &str) -> Result<Arc<str>, Failure> {
         return Err(Failure::new(Code::RequestTooLarge, detail));
     }
     Ok(json.into())
+}
+
+/// Checks the results of the steps that a run has passed.
+pub fn passed(wire: Option<&v1::SagaPassed>) -> Result<Option<Vec<Arc<str>>>, Failure> {
+    let Some(v1::SagaPassed { results }) = wire else {
+        return Ok(None);
+    };
+    if results.len() >= STEPS_MAX {
+        return Err(malformed(format!(
+            "a run passes fewer than {STEPS_MAX} steps"
+        )));
+    }
+    let checked = results.iter().map(|json| value("passed", json));
+    checked.collect::<Result<_, _>>().map(Some)
 }
 
 /// Checks why a worker gives up an attempt.

@@ -1,5 +1,7 @@
 //! The messages about sagas that are both sent and stored.
 
+use std::sync::Arc;
+
 use triumvir_protocol::sagas::{
     Claimant, Deployed, MoveKind, Plan, Policy, Release, Skip, Step, StepKind,
 };
@@ -117,11 +119,13 @@ impl From<&Claimant> for v1::StoredClaimant {
             lease,
             policy,
             deployed,
+            ahead,
         }: &Claimant,
     ) -> Self {
         Self {
             worker: worker.to_string(),
             lease: *lease,
+            ahead: *ahead,
             deployed: deployed.as_ref().map(|deployed| match deployed {
                 Deployed::Same(list) => stored_claimant::Deployed::Same(*list),
                 Deployed::Other(plan) => stored_claimant::Deployed::Other((&**plan).into()),
@@ -143,6 +147,7 @@ impl TryFrom<v1::StoredClaimant> for Claimant {
         Ok(Self {
             worker: stored.worker.into(),
             lease: stored.lease,
+            ahead: stored.ahead,
             policy: stored.policy.unwrap_or_default().into(),
             deployed: match stored.deployed {
                 None => None,
@@ -152,6 +157,14 @@ impl TryFrom<v1::StoredClaimant> for Claimant {
                 }
             },
         })
+    }
+}
+
+impl From<&[Arc<str>]> for v1::SagaPassed {
+    fn from(results: &[Arc<str>]) -> Self {
+        Self {
+            results: results.iter().map(ToString::to_string).collect(),
+        }
     }
 }
 

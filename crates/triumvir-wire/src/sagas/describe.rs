@@ -1,8 +1,8 @@
 //! What callers are told about sagas.
 
 use triumvir_protocol::sagas::{
-    Cancel, Child, FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState, Sagas, Step,
-    StepKind, Tombstone,
+    AHEAD_MILLIS, Ahead, Cancel, Child, FailedAttempt, Kind, Move, Plan, Saga, SagaName, SagaState,
+    Sagas, Step, StepKind, Tombstone,
 };
 
 use crate::versions::FLOW_LEVEL;
@@ -57,6 +57,11 @@ pub fn summary(name: &SagaName, saga: &Saga) -> v1::SagaDescription {
         due_millis: due.unwrap_or_default(),
         cancel: cancel(saga).into(),
         restored: saga.restored,
+        reached: saga
+            .reached()
+            .iter()
+            .map(|step| step.name.to_string())
+            .collect(),
         worker: saga.worker().map(ToString::to_string).unwrap_or_default(),
         unheard: saga.unheard().map(ToString::to_string).collect(),
         visit: saga
@@ -167,7 +172,10 @@ pub fn attempt(
     let flows = feature_level >= FLOW_LEVEL;
     let saga = sagas.get(name)?;
     let attempt = saga.attempt.as_ref()?;
+    let ahead_millis = if attempt.runs_ahead { AHEAD_MILLIS } else { 0 };
     let local = saga.is_at(StepKind::Local).then(|| v1::LocalAttempt {
+        ahead: saga.ahead(name).into_iter().map(step_ahead).collect(),
+        ahead_millis,
         at_millis: attempt.began,
         refusal_undoes: !saga.path.back && !saga.is_past_pivot(),
         close: saga.step.given_up.as_deref().map(Into::into),
@@ -182,7 +190,7 @@ pub fn attempt(
         input: saga.input.to_string(),
         results: results(saga),
         key: uuid(saga.key(name)),
-        timeout_millis: attempt.until.saturating_sub(now).max(1),
+        timeout_millis: attempt.until.saturating_sub(now + ahead_millis).max(1),
         failures: saga.step.failures,
         lease_millis: saga.lease().unwrap_or_default(),
         step_key: step_key.unwrap_or_default(),
@@ -203,6 +211,14 @@ pub fn attempt(
             .as_ref()
             .map(|parent| parent.name.to_string()),
     })
+}
+
+fn step_ahead(one: Ahead) -> v1::StepAhead {
+    v1::StepAhead {
+        step: one.step.to_string(),
+        key: uuid(one.key),
+        refusal_undoes: one.refusal_undoes,
+    }
 }
 
 /// Why new sagas do not get `plan` while `other` is declared. They would skip `step`, or it has a higher version.

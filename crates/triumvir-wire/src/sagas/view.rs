@@ -41,6 +41,8 @@ pub struct SagaView {
     pub throttled: bool,
     pub chooses: bool,
     pub movable: bool,
+    #[doc(hidden)]
+    pub reached: Vec<String>,
     /// `None` in a list, and for a saga that ended long ago.
     #[serde(flatten)]
     pub details: Option<SagaDetails>,
@@ -192,6 +194,10 @@ pub struct LocalView {
     pub refusal_undoes: bool,
     pub close: Option<String>,
     pub expired_before_millis: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ahead: Vec<v1::StepAhead>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ahead_millis: Option<u64>,
 }
 
 /// See [`v1::SagaKind`].
@@ -280,6 +286,7 @@ impl From<v1::SagaDescription> for SagaView {
             throttled: wire.throttled,
             chooses: wire.chooses,
             movable: wire.movable,
+            reached: wire.reached,
             details,
         }
     }
@@ -311,6 +318,8 @@ impl From<v1::SagaAttempt> for AttemptView {
                 refusal_undoes: local.refusal_undoes,
                 close: local.close,
                 expired_before_millis: local.expired_before_millis,
+                ahead: local.ahead,
+                ahead_millis: set(local.ahead_millis),
             }),
         }
     }

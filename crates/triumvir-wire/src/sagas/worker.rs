@@ -33,6 +33,9 @@ pub struct Worker {
     pub tasks: BTreeMap<Task, Code>,
     /// For all steps together.
     pub limit: Limit,
+    /// It can run ahead through local steps.
+    #[doc(hidden)]
+    pub runs_ahead: bool,
 }
 
 /// A limit over all workers. 0 means none.
@@ -69,6 +72,22 @@ impl Worker {
     pub fn is_limited(&self, task: &Task) -> bool {
         let own = self.tasks.get(task).map(|code| code.limit);
         [self.limit, own.unwrap_or_default()] != [Limit::default(); 2]
+    }
+
+    /// Which of `steps` can share a run with a step that has `code`, each as the bit of its position. The steps of a run
+    /// have the terms of one attempt, and no limit would see them.
+    #[doc(hidden)]
+    pub fn ahead<'a>(&self, steps: impl Iterator<Item = &'a Step>, code: Code) -> u32 {
+        let fits = |step: &Step| {
+            let task = step.task(false);
+            task.kind == StepKind::Local
+                && self.tasks.get(&task) == Some(&code)
+                && !self.is_limited(&task)
+        };
+        let numbered = (0..u32::BITS).zip(steps.filter(|_| self.runs_ahead));
+        numbered
+            .filter(|(_, step)| fits(step))
+            .fold(0, |all, (at, _)| all | 1 << at)
     }
 
     /// Like [`Worker::needs_plan_level`], for [`FLOW_LEVEL`](crate::versions::FLOW_LEVEL).
@@ -145,6 +164,7 @@ impl TryFrom<&v1::ClaimRequest> for Worker {
         }
         Ok(Self {
             limit: limit(offered.limit)?,
+            runs_ahead: request.ahead,
             kind: word("a saga's kind", &request.kind)?,
             plan: plan.into(),
             tasks,

@@ -88,6 +88,7 @@ impl From<Refusal> for Reason {
             Refusal::StillOpen => Self::of("saga-open"),
             Refusal::UnknownSchedule => Self::of("unknown-schedule"),
             Refusal::NoCall => Self::of("not-a-call"),
+            Refusal::BeyondRun => Self::of("beyond-run"),
             Refusal::TooManySchedules => Self::of("too-many-schedules"),
         }
     }

@@ -69,6 +69,7 @@ pub(super) fn saga_wire(name: &str, saga: &Saga, plan: Option<usize>) -> v1::Sto
         seed: saga.seed,
         has_missed: saga.mailbox.has_missed,
         has_foreign_marker: saga.step.has_foreign_marker,
+        reach: saga.step.reach,
         pinned: saga.pinned,
         cancel: i32::from(match saga.cancel {
             None => v1::SagaCancel::Unspecified,
@@ -135,6 +136,7 @@ fn current_step(stored: &v1::StoredSaga) -> Result<CurrentStep, WireError> {
         wake: stored.wake,
         postponed: stored.postponed,
         has_foreign_marker: stored.has_foreign_marker,
+        reach: stored.reach,
         progress: stored.progress.as_deref().map(Into::into),
         took_effect: stored.took_effect.unwrap_or_else(says_took_effect),
     })
@@ -182,6 +184,8 @@ fn attempt_wire(attempt: &Attempt) -> stored::Attempt {
         }),
         beat: attempt.beat,
         progress_number: attempt.progress_number,
+        runs_ahead: attempt.runs_ahead,
+        passed: attempt.passed,
         by: attempt.by.as_ref().map(Into::into),
         began: attempt.began,
     }
@@ -313,6 +317,8 @@ fn attempt(mut stored: stored::Attempt) -> Result<Attempt, WireError> {
         then: then.map(Into::into).unwrap_or_default(),
         beat: stored.beat,
         progress_number: stored.progress_number,
+        runs_ahead: stored.runs_ahead,
+        passed: stored.passed,
         began: stored.began,
     })
 }

@@ -91,6 +91,7 @@ fn kind_wire(record: &SagaRecord) -> (Option<&SagaName>, Option<TxnId>, Kind) {
         SagaRecord::Move(name) => (Some(name), None, Kind::Move(Empty {})),
         SagaRecord::Erase(name) => (Some(name), None, Kind::Erase(Empty {})),
         SagaRecord::Pause(name, paused) => (Some(name), None, Kind::Pause(*paused)),
+        SagaRecord::Passed(txn, results) => (None, Some(*txn), Kind::Passed(results[..].into())),
         SagaRecord::Send {
             name,
             signal,
@@ -177,6 +178,7 @@ pub(super) fn read(stored: v1::SagaRecord) -> Result<Record, WireError> {
     Ok(Record::Saga(stored.now_millis, record))
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of record")]
 fn kind(
     name: SagaName,
     txn: Option<TxnId>,
@@ -216,6 +218,10 @@ fn kind(
         Kind::Move(_) => SagaRecord::Move(name),
         Kind::Erase(_) => SagaRecord::Erase(name),
         Kind::Pause(paused) => SagaRecord::Pause(name, paused),
+        Kind::Passed(v1::SagaPassed { results }) => SagaRecord::Passed(
+            set("saga.txn", txn)?,
+            results.into_iter().map(Into::into).collect(),
+        ),
         Kind::Tick(_) => SagaRecord::Tick,
         Kind::Signal(signal) => SagaRecord::Signal {
             name,

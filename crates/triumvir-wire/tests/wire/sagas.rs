@@ -8,11 +8,11 @@ use triumvir_wire::stored::{
     decode_decisions, decode_records, encode_decisions, encode_records, shelf,
 };
 
-fn name(key: u64) -> SagaName {
+pub(crate) fn name(key: u64) -> SagaName {
     SagaName(format!("order/{key}").into())
 }
 
-fn start(key: u64, input: &str, txn: Option<TxnId>) -> SagaRecord {
+pub(crate) fn start(key: u64, input: &str, txn: Option<TxnId>) -> SagaRecord {
     SagaRecord::Start {
         name: name(key),
         input: input.into(),
@@ -121,6 +121,7 @@ fn records_with_terms() -> Vec<SagaRecord> {
         offer,
         timeout: 60_000,
         by: Some(Claimant {
+            ahead: 0,
             deployed: None,
             worker: "shop:7".into(),
             lease: Some(2000),
@@ -418,7 +419,10 @@ fn applied(records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
 }
 
 /// Every state on the way is read back.
-fn applied_to(mut state: Decisions, records: Vec<SagaRecord>) -> (Vec<Record>, Decisions) {
+pub(crate) fn applied_to(
+    mut state: Decisions,
+    records: Vec<SagaRecord>,
+) -> (Vec<Record>, Decisions) {
     let records: Vec<_> = (1..)
         .zip(records)
         .map(|(at, record)| Record::Saga(at * 1000, record))
@@ -435,7 +439,13 @@ fn applied_to(mut state: Decisions, records: Vec<SagaRecord>) -> (Vec<Record>, D
 
 #[test]
 fn sagas_are_read_back() {
-    for (records, mut state) in [level_7(), level_8(), level_9(), level_11()] {
+    for (records, mut state) in [
+        level_7(),
+        level_8(),
+        level_9(),
+        level_11(),
+        crate::runs::level_15(),
+    ] {
         assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
         state.restore_after_loss(Horizon(TxnId::at_millis(10)));
         read_back(&state);

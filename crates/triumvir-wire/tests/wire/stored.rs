@@ -13,6 +13,7 @@ use triumvir_wire::stored::{
     encode_records,
 };
 
+use crate::runs::level_15;
 use crate::sagas::{level_7, level_8, level_9, level_11, level_12};
 
 fn terms(mode: Mode) -> Terms {
@@ -422,6 +423,8 @@ fn the_formats_are_fixed() {
         format!("level-12-state {}", hex(encode_decisions(&level_12().1))),
         format!("level-13-state {}", hex(encode_decisions(&level_13().0))),
         format!("level-13-shelf {}", hex(level_13().1)),
+        format!("level-15 {}", hex(encode_records(&level_15().0))),
+        format!("level-15-state {}", hex(encode_decisions(&level_15().1))),
     ];
     lines.extend(
         branches()

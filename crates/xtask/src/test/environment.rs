@@ -23,12 +23,16 @@ const KUBERNETES: &str = "TRIUMVIR_TEST_KUBERNETES";
 /// If this variable is set, the suites of the databases give each adapter a process and a data directory of its own.
 const DIRECTORY: &str = "TRIUMVIR_TEST_DIRECTORY";
 
+/// If this variable is set, the replicas of a test build offer no carried votes, so the adapters take every step.
+const WITHHOLD_OFFERS: &str = "WITHHOLD_OFFERS";
+
 #[derive(Deserialize, Clone, Copy, PartialEq, Default, Debug)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Environment {
     #[default]
     Usual,
     DataDirectories,
+    NoCarriedVotes,
     Containers,
     Kubernetes,
     Kubelet,
@@ -95,6 +99,7 @@ impl Environment {
                 (KUBERNETES, servers::kubernetes()?)
             }
             Self::DataDirectories => (DIRECTORY, "1".into()),
+            Self::NoCarriedVotes => (WITHHOLD_OFFERS, "1".into()),
             Self::Mysql => (MYSQL, servers::mysql()?),
             Self::PostgresVersion(version) => (POSTGRES, version.postgres()?),
             Self::MariadbVersion(version) => ("PATH", process::before_path(version.mariadb()?)?),

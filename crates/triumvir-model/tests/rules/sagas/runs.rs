@@ -188,6 +188,7 @@ pub(super) fn restores_with_compensations() -> Run {
 /// Workers declare their plans, have leases, and give a step up after so many `attempts`.
 fn with_terms(attempts: Option<u32>, run: Run) -> Run {
     let by = Some(Claimant {
+        ahead: 0,
         deployed: None,
         worker: "w".into(),
         lease: Some(LEASE),

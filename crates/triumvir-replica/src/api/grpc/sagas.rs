@@ -17,6 +17,14 @@ impl Sagas for Service {
         self.answer(self.start_saga(call, request.into_inner()).await)
     }
 
+    async fn start_and_claim(
+        &self,
+        request: Request<v1::StartAndClaimRequest>,
+    ) -> Result<Response<v1::StartAndClaimResponse>, Status> {
+        let call = self.call(&request, Code::SagaUnanswered);
+        self.answer(Self::start_and_claim(self, call, request.into_inner()).await)
+    }
+
     async fn describe(
         &self,
         request: Request<v1::DescribeSagaRequest>,

@@ -18,6 +18,7 @@ use super::answers::Json;
 use super::problem::Problem;
 use super::requests::{self, Fields};
 use super::sagas::{Segments, Wait, named, parameters, required, waiting};
+use super::steps::Passed;
 use super::transactions::Api;
 
 /// How long a claim waits, unless it says otherwise.
@@ -35,6 +36,8 @@ pub(super) struct Claim {
     claim: Option<String>,
     lease_millis: Option<u64>,
     history: Option<String>,
+    #[serde(default)]
+    ahead: bool,
     at_once: Option<NonZeroU32>,
     per_second: Option<NonZeroU32>,
 }
@@ -86,6 +89,7 @@ struct Heartbeat {
     number: u64,
     #[serde(default, deserialize_with = "even_null")]
     progress: Option<Box<RawValue>>,
+    passed: Option<Passed>,
 }
 
 #[derive(Serialize)]
@@ -128,6 +132,7 @@ impl From<Claim> for v1::ClaimRequest {
             worker: asked.worker.unwrap_or_default(),
             claim: asked.claim.unwrap_or_default(),
             lease_millis: asked.lease_millis.unwrap_or_default(),
+            ahead: asked.ahead,
             ..Self::default()
         }
     }
@@ -200,6 +205,7 @@ pub(super) async fn heartbeat(
         txn: ids::txn_bytes(requests::txn("attempt", &asked.attempt)?),
         number: asked.number,
         progress: asked.progress.map(|json| json.get().into()),
+        passed: asked.passed.map(Into::into),
     };
     let answer = api
         .service

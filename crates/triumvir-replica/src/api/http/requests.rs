@@ -43,6 +43,7 @@ pub(super) struct Abort {
     pub(super) participants: Vec<String>,
     pub(super) step: Option<Release>,
     pub(super) traceback: Option<String>,
+    pub(super) passed: Option<super::steps::Passed>,
 }
 
 /// The query parameters for a list of transactions.

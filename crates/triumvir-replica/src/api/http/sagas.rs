@@ -11,10 +11,11 @@ use axum::http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use triumvir_transport::Origin;
-use triumvir_wire::sagas::{self, KindView, SagaView};
+use triumvir_wire::sagas::{self, AttemptView, KindView, SagaView};
 use triumvir_wire::{Code, ids, v1};
 
 use super::answers::Json;
+use super::claims::Claim;
 use super::problem::Problem;
 use super::requests::{self, Fields};
 use super::transactions::Api;
@@ -61,6 +62,7 @@ pub(super) struct Filter {
 struct Start {
     input: Box<RawValue>,
     transaction: Option<String>,
+    claim: Option<Fields<Claim>>,
 }
 
 /// Unknown parameters of a signal or a cancel have always been ignored.
@@ -127,6 +129,9 @@ enum SkippedAs {
 pub(super) struct Saga {
     #[serde(flatten)]
     saga: SagaView,
+    /// The attempt that the claim in a start has got.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<AttemptView>,
     /// Whether the answering replica leads.
     leader: bool,
 }
@@ -157,10 +162,20 @@ pub(super) async fn start(
         traceparent: requests::traceparent(&headers),
     };
     let call = api.call(origin, Code::SagaUnanswered);
-    Ok(described(
-        &api,
-        api.service.start_saga(call, request).await?,
-    ))
+    let Some(Fields(claim)) = asked.claim else {
+        return Ok(described(
+            &api,
+            api.service.start_saga(call, request).await?,
+        ));
+    };
+    let (start, claim) = (Some(request), Some(claim.into()));
+    let answer = api
+        .service
+        .start_and_claim(call, v1::StartAndClaimRequest { start, claim })
+        .await?;
+    let Json(status, saga) = described(&api, answer.saga.unwrap_or_default());
+    let next = answer.next.map(Into::into);
+    Ok(Json(status, Saga { next, ..saga }))
 }
 
 pub(super) async fn describe(
@@ -431,5 +446,12 @@ pub(super) fn required<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Pro
 
 fn described(api: &Api, saga: v1::SagaDescription) -> Json<Saga> {
     let (saga, leader) = (saga.into(), api.leads());
-    Json(StatusCode::OK, Saga { saga, leader })
+    Json(
+        StatusCode::OK,
+        Saga {
+            saga,
+            next: None,
+            leader,
+        },
+    )
 }

@@ -21,6 +21,19 @@ pub(super) struct Step {
     at_millis: Option<u64>,
     after_millis: Option<u64>,
     children: Vec<Fields<Child>>,
+    passed: Option<Passed>,
+}
+
+/// The results of the steps that a run has done before its last one.
+#[derive(Deserialize)]
+pub(super) struct Passed(Vec<Box<RawValue>>);
+
+impl From<Passed> for v1::SagaPassed {
+    fn from(Passed(results): Passed) -> Self {
+        Self {
+            results: results.iter().map(|json| json.get().into()).collect(),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -81,6 +94,7 @@ impl Step {
             outside,
             result,
             then,
+            passed: self.passed.map(Into::into),
         };
         Ok((commit, self.next.map(|next| next.0.into())))
     }

@@ -135,6 +135,7 @@ pub(super) async fn abort(
         request: Some(request),
         release: Some(release.into()),
         traceback: asked.traceback.unwrap_or_default(),
+        passed: asked.passed.map(Into::into),
     };
     answers::aborted(api.service.abort_step(call, request).await?)
 }

@@ -68,12 +68,18 @@ impl Service {
         let local = || self.if_permitted((checked.txn, origin), commit());
         let remote = |leader: Leader| async move {
             let request = request.clone();
-            let answer = if let Some(StepResult { value, then }) = result {
+            let answer = if let Some(StepResult {
+                value,
+                then,
+                passed,
+            }) = result
+            {
                 let forwarded = leader.request(v1::CommitStepRequest {
                     request: Some(request),
                     outside: outside.iter().map(ToString::to_string).collect(),
                     result: value.to_string(),
                     then: v1::SagaThen::of(then),
+                    passed: passed.as_deref().map(Into::into),
                 });
                 super::sagas::client(&leader).commit(forwarded).await
             } else if outside.is_empty() {

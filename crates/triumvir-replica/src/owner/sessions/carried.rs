@@ -80,6 +80,10 @@ impl Sessions {
         decisions: &Decisions,
         participant: ParticipantId,
     ) -> Result<v1::CarriedStatements, String> {
+        #[cfg(feature = "failpoints")]
+        if crate::failpoint::withholds_offers() {
+            return Err("a test withholds the offers".to_owned());
+        }
         let known = decisions.participants().get(&participant);
         let known = known.ok_or("it is not registered")?;
         let session = self

@@ -9,6 +9,7 @@ impl Owner {
     pub(super) fn advance_sagas(&mut self) {
         let (parts, cx) = &mut self.parts();
         if cx.leads() {
+            parts.sagas.release_held(cx, &mut parts.abort_notices);
             let has_sagas = cx.decisions.sagas().now() > 0;
             parts
                 .sagas

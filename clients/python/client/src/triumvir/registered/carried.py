@@ -94,6 +94,8 @@ def commit(transaction: Branches, voters: list[Voter]) -> Steps[bool]:
         yield from one.let_go()
     if not state.commit.is_certain:
         return False
+    # The adapters would have answered with these.
+    transaction.results.update(dict.fromkeys(one.name for one in voters))
     if not all(one.has_committed for one in voters):
         state.commit.needs_abort = False
         yield from state.cluster.commit_rest(transaction, APPLY_SECONDS)

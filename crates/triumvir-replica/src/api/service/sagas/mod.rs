@@ -60,7 +60,13 @@ impl Service {
     }
 
     pub(crate) async fn start_saga(&self, call: Call, request: v1::StartSagaRequest) -> Described {
-        let name = permitted(&call, &request.name)?;
+        let change = self.check_start(&call, &request)?;
+        self.change(call, change, forward!(start, request.clone()))
+            .await
+    }
+
+    fn check_start(&self, call: &Call, request: &v1::StartSagaRequest) -> Result<Change, ApiError> {
+        let name = permitted(call, &request.name)?;
         let txn = ids::client_txn("txn", &request.txn)?;
         if let Some(txn) = txn {
             check_not_ahead(txn, &self.shared.config, &self.shared.clock)?;
@@ -70,13 +76,8 @@ impl Service {
             input: sagas::value("input", &request.input)?,
             txn,
         };
-        let audit = is_operator(&call).then(|| action(&call, format!("start saga {name}")));
-        self.change(
-            call,
-            Change::new(name, record, audit).traced(&request.traceparent),
-            forward!(start, request.clone()),
-        )
-        .await
+        let audit = is_operator(call).then(|| action(call, format!("start saga {name}")));
+        Ok(Change::new(name, record, audit).traced(&request.traceparent))
     }
 
     pub(crate) async fn cancel_saga(

@@ -8,14 +8,14 @@ use tonic::Response;
 use triumvir_protocol::TxnId;
 use triumvir_protocol::sagas::{Claimant, Progress, Release, Then};
 use triumvir_wire::sagas::{self, Worker};
-use triumvir_wire::versions::{FLOW_LEVEL, PLAN_LEVEL};
+use triumvir_wire::versions::{AHEAD_LEVEL, FLOW_LEVEL, PLAN_LEVEL};
 use triumvir_wire::{ApiError, Code, Reason, ids, v1};
 
 use super::{end_of_wait, forward, millis_until};
 use crate::api::service::Service;
 use crate::api::service::forward::{Call, Leader};
-use crate::state::commit::StepResult;
-use crate::state::sagas::{ReleaseCall, SagaCall, WorkerCall, permit};
+use crate::state::commit::{Passed, StepResult};
+use crate::state::sagas::{Answer, ReleaseCall, SagaCall, Wanted, WorkerCall, permit};
 
 /// For how long the answer to a commit waits for the next step, which is normally applied in the same round.
 const NEXT_WAIT: Duration = Duration::from_secs(1);
@@ -26,6 +26,20 @@ struct CheckedClaim {
     worker: Arc<Worker>,
     by: Claimant,
     nonce: u64,
+}
+
+impl CheckedClaim {
+    fn call(&self, wants: Wanted, until: Instant, reply: Answer<v1::ClaimResponse>) -> WorkerCall {
+        WorkerCall {
+            worker: self.worker.clone(),
+            by: self.by.clone(),
+            nonce: self.nonce,
+            wants,
+            since: Instant::now(),
+            until,
+            reply,
+        }
+    }
 }
 
 impl Service {
@@ -60,21 +74,63 @@ impl Service {
     async fn claim_here(
         &self,
         claim: &CheckedClaim,
-        after: Option<TxnId>,
+        wants: Wanted,
         until: Instant,
     ) -> Option<Result<v1::ClaimResponse, ApiError>> {
-        let call = |reply| {
-            SagaCall::Claim(WorkerCall {
-                worker: claim.worker.clone(),
-                by: claim.by.clone(),
-                nonce: claim.nonce,
-                after,
-                since: Instant::now(),
-                until,
-                reply,
-            })
+        self.ask_sagas(|reply| SagaCall::Claim(claim.call(wants, until, reply)))
+            .await
+    }
+
+    async fn check_passed(&self, wire: Option<&v1::SagaPassed>) -> Result<Passed, ApiError> {
+        let passed = sagas::passed(wire)?;
+        if passed.is_some() {
+            self.await_level(AHEAD_LEVEL, "runs").await?;
+        }
+        Ok(passed)
+    }
+
+    pub(crate) async fn start_and_claim(
+        &self,
+        call: Call,
+        mut request: v1::StartAndClaimRequest,
+    ) -> Result<v1::StartAndClaimResponse, ApiError> {
+        let start = request.start.clone().unwrap_or_default();
+        let (change, asked) = (
+            self.check_start(&call, &start)?,
+            request.claim.get_or_insert_default(),
+        );
+        let claim = self.check_claim(&call, asked).await?;
+        asked.nonce = claim.nonce;
+        if *change.name.kind() != *claim.worker.kind {
+            return Err(ApiError::new(
+                Code::Malformed,
+                "the claim is for another kind of sagas",
+            ));
+        }
+        if self.shared.view.borrow().feature_level < AHEAD_LEVEL {
+            let saga = Some(self.start_saga(call, start).await?);
+            return Ok(v1::StartAndClaimResponse { saga, next: None });
+        }
+        let local = || async {
+            let (claimed, next) = tokio::sync::oneshot::channel();
+            let claim = claim.call(Wanted::First, call.deadline(), claimed);
+            let saga = match self
+                .ask_sagas(|reply| SagaCall::StartAndClaim(change.clone(), reply, claim))
+                .await?
+            {
+                Ok(saga) => Some(saga),
+                Err(failure) => return Some(Err(failure)),
+            };
+            let next = tokio::time::timeout(NEXT_WAIT, next).await;
+            let next = next.ok().and_then(|answer| answer.ok()?.ok()?.attempt);
+            Some(Ok(v1::StartAndClaimResponse { saga, next }))
         };
-        self.ask_sagas(call).await
+        call.at_leader(
+            &self.shared,
+            local,
+            forward!(start_and_claim, request.clone()),
+        )
+        .await
     }
 
     pub(crate) async fn claim(
@@ -84,7 +140,7 @@ impl Service {
     ) -> Result<v1::ClaimResponse, ApiError> {
         let claim = self.check_claim(&call, &request).await?;
         let until = end_of_wait(&call, request.wait_millis);
-        let local = || self.claim_here(&claim, None, until);
+        let local = || self.claim_here(&claim, Wanted::Any, until);
         let rest = || v1::ClaimRequest {
             nonce: claim.nonce,
             wait_millis: millis_until(until),
@@ -136,8 +192,12 @@ impl Service {
             .transpose()?
             .map(|value| Progress { value, number });
         self.await_level(FLOW_LEVEL, "heartbeats").await?;
+        let passed = self.check_passed(request.passed.as_ref()).await?;
         let local = || {
-            self.ask_sagas(|reply| SagaCall::Heartbeat(kind.clone(), txn, progress.clone(), reply))
+            self.ask_sagas(|reply| match passed.clone() {
+                Some(results) => SagaCall::Passed(kind.clone(), txn, results, reply),
+                None => SagaCall::Heartbeat(kind.clone(), txn, progress.clone(), reply),
+            })
         };
         call.at_leader(&self.shared, local, forward!(heartbeat, request.clone()))
             .await
@@ -160,8 +220,18 @@ impl Service {
             self.await_level(FLOW_LEVEL, "branches, timers and children")
                 .await?;
         }
-        self.commit_with(call, commit, &outside, Some(&StepResult { value, then }))
-            .await
+        let passed = self.check_passed(request.passed.as_ref()).await?;
+        self.commit_with(
+            call,
+            commit,
+            &outside,
+            Some(&StepResult {
+                value,
+                then,
+                passed,
+            }),
+        )
+        .await
     }
 
     pub(crate) async fn advance_saga(
@@ -192,7 +262,7 @@ impl Service {
         claim: &CheckedClaim,
     ) -> Result<v1::AdvanceResponse, ApiError> {
         let next = async {
-            let claimed = self.claim_here(claim, Some(txn), call.deadline());
+            let claimed = self.claim_here(claim, Wanted::After(txn), call.deadline());
             claimed.await?.ok()?.attempt
         };
         // The claim reaches the owner first. It is dropped if the attempt does not commit.
@@ -223,11 +293,13 @@ impl Service {
         if matches!(how, Release::Later(..)) {
             self.await_level(FLOW_LEVEL, "later attempts").await?;
         }
+        let passed = self.check_passed(request.passed.as_ref()).await?;
         let release = |reply| {
             SagaCall::Release(ReleaseCall {
                 txn,
                 how: how.clone(),
                 traceback: sagas::traceback(&request.traceback),
+                passed: passed.clone(),
                 origin: call.origin.clone(),
                 reply,
             })

@@ -52,7 +52,7 @@ impl Sagas {
             refusals::check_room(cx, name, txn, self.starting.len())?;
             self.starting.insert(name.clone(), txn);
             if txn.is_none() {
-                self.workers.expect_start(name.clone());
+                self.workers.expect_start(cx, &self.plans, name.clone());
             }
         }
         Ok(())

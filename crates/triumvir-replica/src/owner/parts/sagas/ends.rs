@@ -27,6 +27,7 @@ impl Sagas {
             Release::Fatal(why) => SagaRecord::Release(call.txn, Release::Stuck(why), None),
             how => SagaRecord::Release(call.txn, how, None),
         };
+        self.propose_passed(cx, call.txn, call.passed);
         self.propose(cx, record, Proposed::Release(call.reply));
     }
 
@@ -50,7 +51,11 @@ impl Sagas {
         cx: &mut Context<'_>,
         notices: &mut AbortNotices,
         call: Box<Commit>,
-        StepResult { value, then }: StepResult,
+        StepResult {
+            value,
+            then,
+            passed,
+        }: StepResult,
     ) -> Option<Box<Commit>> {
         let (txn, digest) = (call.txn, call.digest());
         let is_undecided = cx.decisions.is_undecided(txn);
@@ -67,9 +72,11 @@ impl Sagas {
         if !is_undecided {
             return Some(call);
         }
-        let checked = cx
-            .decisions
-            .check_result(txn, digest.is_some(), (&value, &then));
+        let before = passed.as_deref().unwrap_or_default();
+        self.propose_passed(cx, txn, passed.clone());
+        let checked =
+            cx.decisions
+                .check_result_after(txn, before, digest.is_some(), (&value, &then));
         let fails = checked.is_err_and(|(refusal, _)| {
             !matches!(refusal, Refusal::NotBound | Refusal::TransactionOver)
         });
@@ -93,7 +100,7 @@ impl Sagas {
             tell_databases(cx, notices, txn);
         }
         self.workers
-            .expect_next_step(cx, &self.plans, txn, Some(&then));
+            .expect_next_step(cx, &self.plans, (txn, before), Some(&then));
         self.propose(cx, record(then), Proposed::Result(call, checked));
         None
     }

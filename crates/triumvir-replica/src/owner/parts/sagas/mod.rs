@@ -10,6 +10,7 @@ mod plans;
 mod quarantine;
 mod readers;
 mod refusals;
+mod runs;
 mod schedules;
 mod search;
 mod throttle;
@@ -59,6 +60,8 @@ pub(crate) struct Sagas {
     leases: Leases,
     readers: Readers,
     clock_calls: VecDeque<ClockCall>,
+    /// The calls that wait for the report of a run.
+    held: BTreeMap<SagaName, Vec<SagaCall>>,
 }
 
 /// Who waits for a record.
@@ -84,10 +87,20 @@ impl Sagas {
         notices: &mut AbortNotices,
         call: SagaCall,
     ) {
+        // A dropped reply tells the caller that this replica does not lead.
+        let Some(call) = cx.leads().then(|| self.hold(cx, call)).flatten() else {
+            return;
+        };
         let txn = call.txn();
         match call {
-            // A dropped reply tells the caller that this replica does not lead.
-            _ if !cx.leads() => {}
+            SagaCall::StartAndClaim(change, reply, claim) => {
+                self.on_claim(cx, claim);
+                self.on_call(cx, notices, SagaCall::Change(change, reply));
+                self.workers.starter = None;
+            }
+            SagaCall::Passed(kind, txn, results, reply) => {
+                self.on_passed(cx, (&kind, txn), results, reply)
+            }
             SagaCall::Change(change, reply) => match self.admit(cx, &change) {
                 Ok(()) => self.on_change(cx, notices, change, txn, reply),
                 Err(failure) => drop(reply.send(Err(failure))),
@@ -313,7 +326,8 @@ impl Sagas {
 
     /// See [`Workers::expect_next_step`].
     pub(crate) fn expect_next_step(&mut self, cx: &Context<'_>, txn: TxnId) {
-        self.workers.expect_next_step(cx, &self.plans, txn, None);
+        self.workers
+            .expect_next_step(cx, &self.plans, (txn, &[]), None);
     }
 
     /// Puts the time into the log. Call this before proposing a record without a time that may move a saga.
@@ -327,7 +341,15 @@ impl Sagas {
         self.readers.answer_ended(cx, &self.plans);
         self.move_clock(cx);
         if may_move && !cx.shutdown.is_draining() {
-            for (record, assigned) in self.workers.assign(cx, &self.plans) {
+            for (mut record, mut assigned) in self.workers.assign(cx, &self.plans) {
+                // A call that waits for one run must not meet the next.
+                if let SagaRecord::Claim {
+                    by: Some(by), name, ..
+                } = &mut record
+                    && self.held.contains_key(name)
+                {
+                    (by.ahead, assigned.may_run_ahead) = (0, false);
+                }
                 self.propose(cx, record, Proposed::Claim(assigned));
             }
             let (sagas, now) = (cx.decisions.sagas(), cx.clock.saga_millis());

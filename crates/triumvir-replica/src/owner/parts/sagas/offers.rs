@@ -6,6 +6,7 @@ use triumvir_protocol::sagas::{
     Deployed, Fit, Need, Offer, Plan, SagaName, Step, StepKind, Task, list_of,
 };
 use triumvir_wire::sagas::{StepCode, Worker};
+use triumvir_wire::versions::AHEAD_LEVEL;
 
 use super::plans::Plans;
 use super::quarantine::Risk;
@@ -18,6 +19,8 @@ pub(super) struct Found {
     /// The step that it may get.
     pub(super) code: Option<(Arc<str>, StepCode)>,
     pub(super) deployed: Option<Deployed>,
+    /// See [`Worker::ahead`].
+    pub(super) ahead: u32,
     pub(super) risk: Option<Risk>,
 }
 
@@ -63,12 +66,21 @@ pub(super) fn find(
         1 if !is_last() => Some(Risk::Lost),
         _ => Some(Risk::Suspect),
     };
+    let may_run_ahead =
+        cx.decisions.feature_level() >= AHEAD_LEVEL && matches!(deployed, Deployed::Same(_));
+    let ahead = code
+        .as_ref()
+        .filter(|_| may_run_ahead)
+        .map_or(0, |(_, code)| {
+            worker.ahead(declared.listed(cx.rules, plan), *code)
+        });
     let (name, deployed) = (name.clone(), cx.rules.deploys.then_some(deployed));
     Some(Found {
         name,
         offer,
         code,
         deployed,
+        ahead,
         risk,
     })
 }

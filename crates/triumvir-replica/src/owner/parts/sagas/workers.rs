@@ -15,7 +15,7 @@ use super::quarantine::Quarantine;
 use super::throttle::Throttle;
 use super::{WAITERS_MAX, has_plan_level};
 use crate::owner::context::Context;
-use crate::state::sagas::WorkerCall;
+use crate::state::sagas::{Wanted, WorkerCall};
 
 /// These random bits of an attempt's id are the nonce of its claim. So every leader recognises a retried claim.
 const NONCE: u128 = (1 << 62) - 1;
@@ -29,7 +29,9 @@ pub(super) struct Workers {
     /// Those that want the step after this attempt. A client may send its commit to several replicas, and read any answer,
     /// so each copy stays here until the step's claim is applied.
     following: BTreeMap<TxnId, Vec<WorkerCall>>,
-    /// One of them came with no time left.
+    /// The one that has come with the start which is being admitted.
+    pub(super) starter: Option<WorkerCall>,
+    /// An idle one came with no time left.
     has_impatient: bool,
     throttle: Throttle,
     quarantine: Quarantine,
@@ -44,8 +46,10 @@ pub(super) struct Workers {
 /// A worker whose claim is proposed.
 pub(super) struct Assigned {
     call: WorkerCall,
-    name: SagaName,
+    pub(super) name: SagaName,
     txn: TxnId,
+    /// The attempt may become a run.
+    pub(super) may_run_ahead: bool,
 }
 
 impl Workers {
@@ -60,7 +64,9 @@ impl Workers {
             answer(cx, call, Some(name));
             return Some(*txn);
         }
-        if let Some(after) = call.after {
+        if call.wants == Wanted::First {
+            self.starter = Some(call);
+        } else if let Wanted::After(after) = call.wants {
             // A call that is dropped here gets no attempt.
             if attempts
                 .get(&after)
@@ -95,8 +101,20 @@ impl Workers {
     }
 
     /// The saga that is started in this round will need a plan.
-    pub(super) fn expect_start(&mut self, name: SagaName) {
-        self.expected.push((name, Need::default()));
+    pub(super) fn expect_start(&mut self, cx: &Context<'_>, plans: &Plans, name: SagaName) {
+        let need = Need::default();
+        let own = self.starter.take().and_then(|call| {
+            let found = find(cx, plans, &call.worker, &name, &need)?;
+            // It does not overtake a saga that waits for such a worker.
+            let is_first = firsts(cx, plans, &call.worker, &self.throttle)
+                .next()
+                .is_none();
+            (is_first && is_free(cx, &self.throttle, &call.worker, &found)).then_some((found, call))
+        });
+        match own {
+            Some(own) => self.followed.push(own),
+            None => self.expected.push((name, need)),
+        }
     }
 
     /// The record that commits `txn` is proposed. The claim of its saga's next step can share that round of Raft.
@@ -104,11 +122,14 @@ impl Workers {
         &mut self,
         cx: &Context<'_>,
         plans: &Plans,
-        txn: TxnId,
+        (txn, passed): (TxnId, &[Arc<str>]),
         then: Option<&Then>,
     ) {
         let mut copies = self.following.remove(&txn).unwrap_or_default();
-        let Some((name, need)) = cx.decisions.need_after(txn, then, cx.clock.saga_millis()) else {
+        let Some((name, need)) = cx
+            .decisions
+            .need_after(txn, passed, then, cx.clock.saga_millis())
+        else {
             return;
         };
         let found = copies
@@ -202,26 +223,41 @@ impl Workers {
             by: has_plan_level(cx).then(|| Claimant {
                 policy: code.map(|code| code.policy).unwrap_or_default(),
                 deployed: found.deployed,
+                ahead: found.ahead,
                 ..call.by.clone()
             }),
         };
-        (record, Assigned { call, name, txn })
+        let may_run_ahead = found.ahead != 0;
+        (
+            record,
+            Assigned {
+                call,
+                name,
+                txn,
+                may_run_ahead,
+            },
+        )
     }
 
     /// A claim was applied. Returns its attempt if the worker is gone, and has no lease that would lapse.
     pub(super) fn on_applied(
         &mut self,
         cx: &Context<'_>,
-        Assigned { call, name, txn }: Assigned,
+        Assigned {
+            call, name, txn, ..
+        }: Assigned,
     ) -> Option<TxnId> {
         let saga = cx.decisions.sagas().attempted(txn);
         let step = saga.and_then(|saga| Some(&saga.current()?.name));
         self.throttle.on_applied(&name, &call.worker.kind, step);
-        let copies = call.after.and_then(|after| self.following.remove(&after));
+        let copies = match call.wants {
+            Wanted::After(after) => self.following.remove(&after),
+            Wanted::Any | Wanted::First => None,
+        };
         let Some(saga) = saga else {
             self.quarantine.sweep(|own| own == txn);
             // The saga has only got its plan, or something else has moved it.
-            if call.after.is_none() {
+            if call.wants == Wanted::Any {
                 self.wait(call);
             }
             return None;
@@ -306,6 +342,11 @@ impl Workers {
             .take(NAMES_MAX)
             .map(ToString::to_string)
             .collect()
+    }
+
+    /// Whether a claim for this saga is proposed.
+    pub(super) fn is_reserved(&self, name: &SagaName) -> bool {
+        self.throttle.is_reserved(name)
     }
 
     /// Whether this leader has handed out the attempt.
