@@ -161,6 +161,9 @@ class Client:
 
     def _commit(self, transaction: Branches) -> Steps[None]:
         state = transaction._state
+        if state.step.is_passed:
+            state.phase = "committed"
+            return
         if state.one_phase and state.one_phase.id:
             # The block of a framework has committed already.
             if state.one_phase.late_error:
@@ -318,14 +321,14 @@ class Client:
             if step and state.step.level >= LEASE_LEVEL and not step.keys() & {"refused", "later"}
             else None
         )
-        named = sorted({*own, *transaction.prepared()})
+        named, passed = sorted({*own, *transaction.prepared()}), state.step.passed()
         try:
-            return (yield from self._cluster.abort(transaction._id, named, patience, step, traceback))
+            return (yield from self._cluster.abort(transaction._id, named, patience, step, traceback, passed))
         except Refused:
             if len(named) == len(own):
                 raise
         # One of the names that were given to `add` may be wrong.
-        return (yield from self._cluster.abort(transaction._id, own, patience, step, traceback))
+        return (yield from self._cluster.abort(transaction._id, own, patience, step, traceback, passed))
 
 
 def raise_if_taken_for_dead(state: State, error: BaseException) -> None:

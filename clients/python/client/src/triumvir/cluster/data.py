@@ -29,6 +29,8 @@ VISIT_LEVEL = 9
 FIELDS_LEVEL = 11
 # This one adds searches, and the policies and pauses of schedules. The results of waits get room of their own.
 DEPLOY_LEVEL = 12
+# This one adds runs of local steps.
+AHEAD_LEVEL = 15
 
 WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")

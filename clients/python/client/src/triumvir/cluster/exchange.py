@@ -162,7 +162,8 @@ class Cluster:
         if not (work.parts or report):
             return
         claim = f',"next":{work._state.commit.next_claim}' if work._state.commit.next_claim else ""
-        step = f',"step":{report[:-1]}{claim}}}' if report else ""
+        passed = f',"passed":{results}' if (results := work._state.step.passed()) else ""
+        step = f',"step":{report[:-1]}{passed}{claim}}}' if report else ""
         exchange = commit_request(work, step, patience or self.patience)
         status, answer = yield from self.send(exchange)
         if answer.get("code") == AWAY:
@@ -211,11 +212,14 @@ class Cluster:
         patience: float,
         step: Mapping[str, Any] | None = None,
         traceback: str | None = None,
+        passed: str | None = None,
     ) -> Steps[Outcome]:
-        """Aborts a transaction unless it is committed. Returns which of the two it is."""
+        """Aborts a transaction unless it is committed. Returns which of the two it is. `passed` is JSON."""
         report = {name: value for name, value in (("step", step), ("traceback", traceback)) if value}
         # A progress must keep the size with which it was checked.
         body = (ENCODER.encode if step and "later" in step else json.dumps)({"participants": [*participants], **report})
+        if passed:
+            body = f'{body[:-1]},"passed":{passed}}}'
         status, answer = yield from self.send(Exchange("abort", checked_id(txn), body, patience))
         if status not in OUTCOMES:
             if maybe_applied(answer):
@@ -239,8 +243,9 @@ class Cluster:
 
     def _settle(self, work: Branches) -> Steps[Outcome]:
         """Finds out how a transaction ends whose commit request may still be on its way."""
+        passed = work._state.step.passed()
         try:
-            return (yield from self.abort(work._id, work.prepared(), self.patience))
+            return (yield from self.abort(work._id, work.prepared(), self.patience, None, None, passed))
         except Refused as error:
             raise Unknown(str(error), id=work._id) from None
 

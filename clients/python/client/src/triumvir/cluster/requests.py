@@ -70,6 +70,11 @@ class Requests:
         where = f"/v1/claims/{kind}/heartbeat"
         return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=where, timeout=timeout))
 
+    def passed(self, kind: str, attempt: str, results: str) -> Steps[Document]:
+        """Tells the cluster how far a run of local steps has come."""
+        body = f'{{"attempt":"{attempt}","passed":{results}}}'
+        return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=f"/v1/claims/{kind}/heartbeat"))
+
     def schedule(self, name: str, cron: str, zone: str, input: str, policy: Document) -> Steps[Document]:
         fields = json.dumps({"cron": cron, "zone": zone, **policy})[1:-1]
         body, where = f'{{{fields},"input":{input}}}', f"/v1/schedules/{name}"

@@ -50,6 +50,11 @@ def as_blocks(connection: Any, savepoints: list[str]) -> Iterator[None]:
         yield
 
 
+def has_any(connection: Any) -> bool:
+    """Whether `take` would find a function."""
+    return any(isinstance(hook, Hook) for _, hook, *_ in connection.run_on_commit)
+
+
 def take(connection: Any) -> Callable[[], None]:
     """Returns a function that calls what Django would call now."""
     hooks = [hook for _, hook, *_ in connection.run_on_commit if isinstance(hook, Hook)]

@@ -105,7 +105,7 @@ class Django(Driver):
     def release(self, close: bool) -> None:
         self.watching.close()
         state = self.held.state
-        if state.databases.local:
+        if state.databases.local and hooks.has_any(self.wrapper):
             # Caches must invalidate before the next step. But the report must not wait for the application's hooks.
             state.after.hooks.insert(0, hooks.take(self.wrapper))
         if state.databases.local and (self.is_committed or (isinstance(self.held, LocalHeld) and self.held.is_visible)):

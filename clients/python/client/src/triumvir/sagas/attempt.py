@@ -22,6 +22,7 @@ from ..transactions.state import Databases, SagaStep, State
 from ..transactions.turns import Turns
 from .choice import Choice, too_old
 from .plan import Plan
+from .runs import Run
 
 log = logging.getLogger("triumvir")
 
@@ -32,7 +33,9 @@ HANGING_MAX = 3
 
 
 class Attempt:
-    def __init__(self, plan: Plan, claim: Document, state: State, is_stopping: Callable[[], bool]) -> None:
+    def __init__(
+        self, plan: Plan, claim: Document, state: State, is_stopping: Callable[[], bool], run: Run | None
+    ) -> None:
         self.claim, self._function = claim, plan.functions[claim["step"], claim["undo"]]
         self.kind, self._steps = plan.kind, plan.steps
         self.is_stopping = is_stopping
@@ -40,6 +43,8 @@ class Attempt:
         self.is_call = plan.steps[claim["step"]]["kind"] == "call"
         self.database = plan.databases.get(claim["step"])
         """That of a local step."""
+        self.run = run
+        """The run of local steps that it is a part of. Each of those has an `Attempt`, and all have the same id."""
         self.state = state
         state.commit.may_be_bound = True
         state.step = SagaStep(
@@ -48,6 +53,7 @@ class Attempt:
             acts_alone=self.is_call or self.database is not None,
             failures=claim["failures"],
             level=released.feature_level(claim),
+            end_run=run.report if run else None,
         )
         self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
         self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
@@ -84,6 +90,12 @@ class Attempt:
     def is_working(self) -> bool:
         """Whether its commit or abort is still to come."""
         return self.state.phase == "open"
+
+    def may_be_passed(self) -> bool:
+        """Whether its run may go on after this local step. Hooks and choices need the report first."""
+        own = self.work._state
+        has_ended = self.is_lost or self.overdue or time.monotonic() >= self.deadline
+        return own.phase == "committed" and not (has_ended or own.due_hooks() or self.marker.startswith(CHOSEN))
 
     def uses_database(self) -> bool:
         return self.database is not None or bool(self.state.databases.borrowed or self.state.databases.held)

@@ -8,9 +8,10 @@ import math
 import os
 import socket
 import time
+from collections.abc import Callable
 
 from ..base import Client
-from ..cluster.data import CONTROL, Document, Duration, seconds
+from ..cluster.data import AHEAD_LEVEL, CONTROL, Document, Duration, seconds
 from ..errors import Malformed, Refused
 from ..steps import Steps
 from . import deputy
@@ -24,10 +25,17 @@ NAME_MAX = 128
 WARN_EVERY = 30.0
 # For how many seconds the claims are those of 634e3262, after such a replica has refused one.
 OLDER_FOR = 60.0
+# With these reasons, a replica refuses a claim that is too new for it.
+TOO_NEW = ("unknown-field", "unknown-variant")
 
 
 class Claims:
-    def __init__(self, client: Client, plan: Plan, name: str | None, lease: Duration) -> None:
+    def __init__(
+        self, client: Client, plan: Plan, name: str | None, lease: Duration, allows_runs: Callable[[], bool]
+    ) -> None:
+        self.level = 0
+        """The feature level of the worker's last attempt, unless a replica has refused a claim as too new since."""
+        self._allows_runs = allows_runs
         self.lease = seconds(lease)
         if not LEASE_MIN <= self.lease <= LEASE_MAX:
             raise Malformed(f"`lease` must be from {LEASE_MIN} to {LEASE_MAX:.0f} seconds: {lease}")
@@ -48,9 +56,15 @@ class Claims:
         """With the same `text`, the cluster gives the same attempt again."""
         requests, kind = self._client._sagas, self._plan.kind
         if time.monotonic() >= self._older_until:
+            ahead = self._ahead()
             try:
-                answer = yield from requests.claim(kind, f'{{{self._fields},"claim":"{text}"}}', wait)
+                answer = yield from requests.claim(kind, f'{{{self._fields}{ahead},"claim":"{text}"}}', wait)
             except Refused as error:
+                if error.reason_code in TOO_NEW:
+                    self.level = 0
+                    if ahead:
+                        # The replica may know all other fields, so the next claim lacks only this one.
+                        return {}
                 if error.reason_code != "unknown-field" or not self._plan.suits_older_replicas():
                     raise
                 self._older_until = time.monotonic() + OLDER_FOR
@@ -60,7 +74,11 @@ class Claims:
         return (yield from requests.claim(kind, self._older, wait))
 
     def for_commit(self, text: str) -> str:
-        return f'{{{self._fields},"claim":"{text}","kind":"{self._plan.kind}"}}'
+        return f'{{{self._fields}{self._ahead()},"claim":"{text}","kind":"{self._plan.kind}"}}'
+
+    def _ahead(self) -> str:
+        """Returns the field that asks for a run. Replicas below its feature level refuse it."""
+        return ',"ahead":true' if self.level >= AHEAD_LEVEL and self._allows_runs() else ""
 
     def _write_fields(self) -> str:
         return json.dumps({**self._plan.seal(), "worker": self._name, "lease_millis": round(self.lease * 1000)})[1:-1]

@@ -111,6 +111,8 @@ class SagaDescription:
     """Whether it is unserved because the workers that have its step have other paths."""
     throttled: bool = False
     """Whether `at_once` or `per_second` holds its step back."""
+    reached: list[str] = field(default_factory=list)
+    """The later local steps that an attempt may have done without a report."""
 
 
 def known(kind: type, answer: Document) -> Document:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 from ..base import Client
@@ -40,6 +40,11 @@ def database(client: Client, name: str, is_async: bool) -> Database:
         if local.is_alias(client, name):
             return Database(local.name_of(name), name, local.connect, client._sagas, is_async)
     raise ValueError(f"{name} has a local step, but is not registered: give the client `databases={{{name!r}: …}}`")
+
+
+def allow_runs(databases: Collection[Database]) -> bool:
+    """Whether a worker with these databases may go through several steps without a report. That needs real markers."""
+    return bool(databases) and all(one.writes_markers for one in databases)
 
 
 def perform(database: Database, attempt: Attempt, work: Callable[[Block], Any]) -> Steps[None]:

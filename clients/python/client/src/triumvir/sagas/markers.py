@@ -36,6 +36,7 @@ class Database(Table):
     """One for each worker. The fake has its own."""
 
     subject = "this step"
+    writes_markers = True
 
     def __init__(
         self, name: str, source: Any, connect: Callable[[Held], Steps[Driver]], requests: Requests, is_async: bool

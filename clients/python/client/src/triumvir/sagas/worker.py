@@ -22,6 +22,7 @@ from .attempt import Attempt
 from .claims import WARN_EVERY, Claims, new_text
 from .keeper import Keeper, Slot
 from .plan import Plan
+from .runs import Reporter, Run
 
 log = logging.getLogger("triumvir")
 
@@ -42,7 +43,9 @@ class Worker:
             raise ValueError(f"a worker needs at least one thread or task: {size!r:.80}")
         self.size, self.is_stopping = size, False
         self.databases = {name: local.database(client, name, plan.is_async) for name in plan.databases.values()}
-        self._client, self._plan, self._claims = client, plan, Claims(client, plan, name, lease)
+        self._client, self._plan = client, plan
+        self._claims = Claims(client, plan, name, lease, self._allows_runs)
+        self._reporter = Reporter(client._sagas, plan.kind)
         self.keeper = Keeper(client, plan.kind, size, self._claims)
         self._was_accepted = False
         self._refusal: Exception | None = None
@@ -74,8 +77,15 @@ class Worker:
         return slot.attempt
 
     def ask_for_next(self, slot: Slot, attempt: Attempt) -> None:
-        """Before the commit request."""
-        if attempt.state.step.level >= LEASE_LEVEL and not (self.is_stopping or slot.is_abandoned):
+        """Comes before the commit request. If a run goes on, the slot gets its next step, and no request is sent."""
+        if self.is_stopping or slot.is_abandoned:
+            return
+        run = attempt.run
+        if run and attempt.may_be_passed() and self._allows_runs() and (claim := run.go_on(attempt.marker)):
+            following = self._attempt(claim, run)
+            following.renewed, attempt.state.step.is_passed = attempt.renewed, True
+            slot.attempt = following
+        elif attempt.state.step.level >= LEASE_LEVEL:
             attempt.state.commit.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
             slot.asked = time.monotonic()
 
@@ -113,10 +123,20 @@ class Worker:
     def _take(self, slot: Slot, answer: Document) -> Attempt | None:
         if "id" not in answer:
             return None
-        attempt = Attempt(self._plan, answer, self._client._state(), lambda: self.is_stopping)
-        attempt.hanging_before = self.keeper.hanging_with(answer["key"])
+        attempt = self._attempt(answer, Run(answer) if (answer.get("local") or {}).get("ahead") else None)
+        self._claims.level = attempt.state.step.level
         slot.attempt, slot.text, slot.is_text_out = attempt, new_text(), False
+        if attempt.run:
+            self._reporter.watch(attempt.run)
         return attempt
+
+    def _attempt(self, claim: Document, run: Run | None) -> Attempt:
+        attempt = Attempt(self._plan, claim, self._client._state(), lambda: self.is_stopping, run)
+        attempt.hanging_before = self.keeper.hanging_with(claim["key"])
+        return attempt
+
+    def _allows_runs(self) -> bool:
+        return local.allow_runs(self.databases.values())
 
     def _note(self, error: Exception) -> None:
         if not isinstance(error, Unavailable):

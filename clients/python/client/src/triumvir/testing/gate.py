@@ -102,8 +102,9 @@ class Gate:
                     self._running.append(attempt)
                     return True
             if worker.is_stopping or attempt.overdue:
+                txn, passed = attempt.transaction.id, attempt.state.step.passed()
                 with suppress(Error):
-                    yield from attempt.state.cluster.abort(attempt.transaction.id, [], ABORT_PATIENCE, NOT_RUN)
+                    yield from attempt.state.cluster.abort(txn, [], ABORT_PATIENCE, NOT_RUN, None, passed)
                 worker.finish(slot, attempt)
                 return False
             yield Pause(POLL)

@@ -16,6 +16,8 @@ from .held import KeptHeld
 
 
 class KeptDatabase(Database):
+    writes_markers = False
+
     def __init__(self, markers: dict[str, Marker], reach_prepare: Callable[[Terms], None], *fields: Any) -> None:
         super().__init__(*fields)
         self._markers, self._reach_prepare = markers, reach_prepare

@@ -66,6 +66,7 @@ class Outer(KeptWork):
         replace(Client, "_may_skip_cluster", self._may_skip_cluster)
         replace(Client, "_hold", self._hold)
         replace(local, "perform", self._perform_locally)
+        replace(local, "allow_runs", self._allow_runs)
         replace(blocks, "block", self._block)
         replace(blocks, "async_block", self._async_block)
         replace(Cluster, "commit", self._commit)
@@ -117,6 +118,9 @@ class Outer(KeptWork):
             self._keep(Waiting(terms, held.end, running_loop() if held.is_async else None))
 
         return Nested(self, terms, source, self._take_message, keep)
+
+    def _allow_runs(self, usual: Callable[..., bool], *given: Any) -> bool:
+        return usual(*given) and not self.gate.is_needed
 
     def _perform_locally(self, usual: Callable[..., Steps[None]], real: Database, *more: Any) -> Steps[None]:
         """It decides for each attempt, because the worker may be older than the test's transaction."""

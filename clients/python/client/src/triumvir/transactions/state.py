@@ -200,6 +200,14 @@ class SagaStep:
     """Whether the function has returned or chosen what can never commit."""
     took_effect: str | None = None
     """Why the result cannot be recorded, if the step has taken effect nevertheless."""
+    end_run: Callable[[], str] | None = None
+    """Ends the run of local steps that it is a part of, and returns the results of the earlier ones."""
+    is_passed: bool = False
+    """Whether its run has gone on to the next step, which reports this one, too."""
+
+    def passed(self) -> str | None:
+        """Returns the JSON of the field `passed` for a commit or an abort, if it is a part of a run."""
+        return self.end_run() if self.end_run else None
 
     def note_wrong_result(self, error: Exception, *, is_undo: bool = False) -> None:
         """The result or the choice cannot be sent. Unlike a transaction, a call keeps the effect that it has had."""

@@ -255,6 +255,7 @@ class Fake(KeptWork):
         patience: float,
         step: Mapping[str, Any] | None = None,
         traceback: str | None = None,
+        passed: str | None = None,
     ) -> Steps[Outcome]:
         txn = checked_id(txn)
         if any(one.id == txn for one in self.committed):
