@@ -204,9 +204,10 @@ export class Cluster {
   async abort(
     id: string,
     participants: readonly string[],
-    { step, traceback, ...limits }: Release & { patience?: number; signal?: AbortSignal },
+    { step, traceback, passed, ...limits }: Release & { patience?: number; signal?: AbortSignal },
   ): Promise<Outcome> {
-    const [path, body] = [`/v1/transactions/${id}/abort`, JSON.stringify({ participants, step, traceback })];
+    const path = `/v1/transactions/${id}/abort`;
+    const body = withField(JSON.stringify({ participants, step, traceback }), "passed", passed);
     const { status, answer } = await send(this, { call: "abort", method: "POST", path, body, id, ...limits });
     const outcome = OUTCOMES[status];
     if (outcome) return outcome;
@@ -301,10 +302,16 @@ export class Cluster {
   }
 }
 
+/** Adds a field to the JSON of an object that is not empty. `value` is JSON, too. */
+function withField(object: string, name: string, value?: string): string {
+  return value === undefined ? object : `${object.slice(0, -1)},"${name}":${value}}`;
+}
+
 function commitRequest(commit: Commit, wait: Wait, signal?: AbortSignal, next?: Next): Exchange {
   const { id, result } = commit;
   const parts = [...commit.parts].map(([name, part]) => document({ at: JSON.stringify(name), ...part }));
-  const step = result ? `,"step":${stepOf(result).slice(0, -1)}${next ? `,"next":${next.claim}` : ""}}` : "";
+  const report = result && withField(stepOf(result), "passed", commit.step?.passed());
+  const step = report ? `,"step":${withField(report, "next", next?.claim)}` : "";
   const votes = commit.votes ? `,${JSON.stringify(commit.votes).slice(1, -1)}` : "";
   const until = wait === "applied" ? "" : `,"wait":"${wait}"`;
   return {

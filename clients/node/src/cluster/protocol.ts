@@ -22,6 +22,8 @@ export const LEVEL = {
   fields: 11,
   /** It adds searches, the policies and pauses of schedules, and separate room for the results of waits. */
   deploys: 12,
+  /** It adds `ahead` and `passed`. */
+  runs: 15,
 };
 
 /** The statements of local steps for one kind of database. They have placeholders such as `{table}`. */
@@ -49,7 +51,15 @@ export interface Attempt {
   progress?: unknown;
   parent?: string | null;
   traceparent?: string | null;
-  local?: { at_millis: number; refusal_undoes: boolean; close?: string | null; expired_before_millis: number } | null;
+  local?: {
+    at_millis: number;
+    refusal_undoes: boolean;
+    close?: string | null;
+    expired_before_millis: number;
+    /** The later steps of a run. */
+    ahead?: { step: string; key: string; refusal_undoes: boolean }[];
+    ahead_millis?: number;
+  } | null;
 }
 
 /** The JSON for `next` in a commit, and the function for the attempt that answers it. */
@@ -70,7 +80,7 @@ export interface Commit {
   readonly firstAttempt: string;
   readonly parts: ReadonlyMap<string, Written>;
   readonly result?: string;
-  readonly step?: { next(): Next | undefined; malformed?: string };
+  readonly step?: { next(): Next | undefined; passed(): string | undefined; malformed?: string };
   readonly votes?: Votes;
   /** Whether an earlier commit request may have been applied. */
   isInDoubt?: boolean;
@@ -89,6 +99,8 @@ export interface Release {
     later?: { after_millis: number; progress?: unknown };
   };
   traceback?: string;
+  /** In a run, the JSON of the results of its earlier steps. */
+  passed?: string;
 }
 
 /** A checked signal, with the JSON of each field of its request. */

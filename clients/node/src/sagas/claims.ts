@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
-import type { Attempt, Next } from "../cluster/protocol";
+import { type Attempt, LEVEL, type Next } from "../cluster/protocol";
 import { predatesLeases } from "../cluster/released";
 import { CONTROL, millis } from "../cluster/saga-data";
 import { type Answer, Malformed, Refused, shown } from "../common/errors";
@@ -33,6 +33,8 @@ const newTicket = (): Ticket => ({ text: randomUUID(), taken: [] });
 export class Claims {
   readonly lease: number;
   wasAccepted = false;
+  /** The feature level of the last attempt, or 0 after a replica has refused a claim as too new. */
+  level = 0;
   private readonly old: string;
   /** The body of a claim, up to its `claim` text. */
   private head: string;
@@ -46,6 +48,7 @@ export class Claims {
     private readonly kind: string,
     plan: Declaration,
     private readonly options: WorkOptions,
+    private readonly writesMarkers: () => boolean,
   ) {
     const { worker = `${hostname().slice(0, 100)}:${process.pid}` } = options;
     if (typeof worker !== "string" || !worker || CONTROL.test(worker) || Buffer.byteLength(worker) > NAME_MAX) {
@@ -63,14 +66,14 @@ export class Claims {
   }
 
   next(text: string): string {
-    return `${this.head},"claim":"${text}","kind":"${this.kind}"}`;
+    return `${this.head}${this.ahead},"claim":"${text}","kind":"${this.kind}"}`;
   }
 
   /** It asks only one replica, because the worker must see when it is to stop. */
   async ask(text: string): Promise<Answer> {
-    const { cluster } = this;
+    const { cluster, ahead } = this;
     const isOld = performance.now() < this.oldUntil;
-    const body = isOld ? this.old : `${this.head},"claim":"${text}"}`;
+    const body = isOld ? this.old : `${this.head}${ahead},"claim":"${text}"}`;
     const path = `/v1/claims/${this.kind}?wait=${CLAIM_WAIT}ms`;
     // The fake loses no answer.
     const signal = cluster.standIn && this.options.signal;
@@ -88,10 +91,17 @@ export class Claims {
       this.note(answer.notice);
       return answer;
     } catch (error) {
-      if (isOld || !(error instanceof Refused) || !predatesLeases(error.answer)) throw error;
-      this.oldUntil = performance.now() + FALLBACK;
+      if (isOld || !(error instanceof Refused) || !/^unknown-(field|variant)$/.test(String(error.answer?.reason))) throw error;
+      this.level = 0;
+      if (predatesLeases(error.answer)) this.oldUntil = performance.now() + FALLBACK;
+      else if (!ahead) throw error;
       return this.ask(text);
     }
+  }
+
+  /** The field that asks for a run. Replicas below its feature level refuse it. */
+  private get ahead(): string {
+    return this.level >= LEVEL.runs && this.writesMarkers() ? ',"ahead":true' : "";
   }
 
   private note(notice: unknown): void {

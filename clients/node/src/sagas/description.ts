@@ -95,6 +95,8 @@ export interface SagaDescription {
   failed?: FailedAttempt[];
   /** The name of the current step. */
   step?: string | null;
+  /** The later local steps that an attempt may have done without a report. */
+  reached?: string[];
   /** Whether the saga goes backwards, and runs its compensations. */
   undo?: boolean;
   /** Why it is undone, or will be. */

@@ -6,14 +6,17 @@ import type { State, StepHooks } from "../transaction/state";
 import { Heartbeats } from "./heartbeats";
 import type { Code } from "./plan";
 import { release } from "./release";
+import type { Run } from "./run";
 
 /** What an attempt asks of the slot of its worker. */
-interface Slot {
+export interface Slot {
   isStopping(): boolean;
   next(): Next | undefined;
+  /** Makes this step of the run the slot's next job. */
+  follow(attempt: Attempt, run: Run): Job;
 }
 
-/** An attempt that the worker has got. Its time and its lease run from then on. */
+/** An attempt that the worker has got. Its time and its lease run from then on. A run has one for each step. */
 export class Job implements StepHooks {
   readonly millis: number;
   readonly isCall: boolean;
@@ -23,6 +26,8 @@ export class Job implements StepHooks {
   malformed?: string;
   /** Whether the function has returned. A call has then taken effect. */
   hasReturned = false;
+  /** The next step of its run, which has taken over the lease and the report. */
+  follower?: Job;
   private isLost = false;
   private readonly controller = new AbortController();
   /** Aborts when its time has passed, or it is lost. */
@@ -36,6 +41,7 @@ export class Job implements StepHooks {
     readonly attempt: Attempt,
     readonly code: Code | undefined,
     readonly slot: Slot,
+    readonly run?: Run,
   ) {
     [this.millis, this.isCall, this.database] = [Number(attempt.timeout_millis), code?.kind === "call", code?.database];
     state.step = this;
@@ -51,12 +57,25 @@ export class Job implements StepHooks {
     return this.level >= LEVEL.leases ? this.slot.next() : undefined;
   }
 
+  passed(): string | undefined {
+    return this.run?.end();
+  }
+
+  /** Goes on to the next step of its run, if it still may. This step has committed with the result, and chosen nothing. */
+  goAhead(result: string): boolean {
+    const { run, slot } = this;
+    if (!run || this.isLost || this.expiry.aborted || slot.isStopping()) return false;
+    const attempt = run.pass(result);
+    if (attempt) this.follower = slot.follow(attempt, run);
+    return Boolean(attempt);
+  }
+
   async beforeAbort(): Promise<void> {
     if (!this.isLost) await this.heartbeats.flush();
   }
 
   release(error: unknown): Release {
-    return release(this, error);
+    return { ...release(this, error), passed: this.passed() };
   }
 
   /** Moves the worker's own deadline for the attempt. */
@@ -68,6 +87,7 @@ export class Job implements StepHooks {
   /** The cluster has taken the attempt back. */
   lose(): void {
     this.isLost = true;
+    this.follower?.lose();
     if (this.state.phase === "open") this.expire("the cluster has taken the attempt back");
   }
 
@@ -84,6 +104,7 @@ export class Job implements StepHooks {
 
   end(): void {
     this.turns?.end();
+    if (!this.follower) this.run?.end();
     clearTimeout(this.timer);
   }
 

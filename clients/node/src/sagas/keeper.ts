@@ -1,4 +1,4 @@
-// A thread that renews leases while a step blocks the event loop. All workers of the process share it.
+// A thread that renews leases and reports runs while a step blocks the event loop. All workers of the process share it.
 
 import { once } from "node:events";
 import { MessageChannel, type MessagePort, Worker } from "node:worker_threads";
@@ -8,13 +8,15 @@ import { outside } from "../common/context";
 
 // The thread renews a lease that the worker has not renewed for this share of its time.
 const OVERDUE = 0.55;
+/** The count of a run has this value once its report is fixed. */
+export const REPORTED = -1;
 // This is text, because a bundler would leave a file behind, and would rewrite a function. The thread asks all replicas,
 // and ignores their answers: the worker's next renewal finds out what is lost.
 const PROGRAM = `
 const { parentPort, receiveMessageOnPort } = require("node:worker_threads");
 const [http, https] = [require("node:http"), require("node:https")];
 
-function renew({ replicas, files, token }, path, attempts, lease) {
+function post({ replicas, files, token }, path, body, lease) {
   const [ca, cert, key] = (files ?? []).map((file) => Buffer.from(file));
   const headers = { "content-type": "application/json", ...(token && { authorization: "Bearer " + token }) };
   const options = { method: "POST", agent: false, headers, ca, cert, key, ...(token && { rejectUnauthorized: true }) };
@@ -22,29 +24,46 @@ function renew({ replicas, files, token }, path, attempts, lease) {
     const url = (files ? "https://" : "http://") + replica + path;
     const request = (files ? https : http).request(url, { ...options, signal: AbortSignal.timeout(lease) });
     request.on("response", (response) => response.resume()).on("error", () => {});
-    request.end(JSON.stringify({ attempts }));
+    request.end(body);
   }
 }
 
 parentPort.on("message", ({ port, path, lease }) => {
-  const due = new Map();
+  const [due, reports] = [new Map(), new Map()];
   let target;
   const timer = setInterval(() => {
     for (let next; (next = receiveMessageOnPort(port)); ) {
-      const { ids, at, isLast } = next.message;
+      const { ids = [], at, report, isLast } = next.message;
       if (isLast) return clearInterval(timer), port.close();
       target = next.message.target ?? target;
-      for (const id of ids) at === undefined ? due.delete(id) : due.set(id, at);
+      for (const id of ids) at === undefined ? (due.delete(id), reports.delete(id)) : due.set(id, at);
+      if (report) reports.set(report.id, report);
     }
     const now = Number(process.hrtime.bigint()) / 1e6;
+    for (const { id, path, body, due, count, expected } of reports.values()) {
+      if (due > now) continue;
+      reports.delete(id);
+      if (Atomics.compareExchange(count, 0, expected, ${REPORTED}) === expected) post(target, path, body, lease);
+    }
     if (![...due.values()].some((at) => at <= now)) return;
     const all = [...due.keys()];
     for (const id of all) due.set(id, now + lease / 4);
-    while (all.length) renew(target, path, all.splice(0, 10000), lease);
+    while (all.length) post(target, path, JSON.stringify({ attempts: all.splice(0, 10000) }), lease);
   }, Math.min(lease / 16, 1000));
 });
 parentPort.postMessage("ready");
 `;
+
+/** The early report of a run. The thread sends it only if it can change `count` from `expected` to `REPORTED`. */
+export interface Report {
+  id: string;
+  path: string;
+  body: string;
+  /** When it is to be sent, by `sharedNow()`. */
+  due: number;
+  count: Int32Array;
+  expected: number;
+}
 
 let thread: Promise<Worker> | undefined;
 
@@ -89,6 +108,11 @@ export class Keeper {
     const target = access === this.#access ? undefined : { replicas: replicas.all, files: access.files, token: access.token };
     this.#access = access;
     this.port.postMessage({ ids, at: since + OVERDUE * this.lease, target });
+  }
+
+  /** It replaces the earlier report of the same attempt. */
+  watch(report: Report): void {
+    this.port.postMessage({ report });
   }
 
   drop(id: string): void {

@@ -3,7 +3,7 @@
 import type { Cluster } from "../cluster/cluster";
 import { shown } from "../common/errors";
 import { Backoff, ignore, Seldom } from "../common/waiting";
-import { Keeper, sharedNow } from "./keeper";
+import { Keeper, type Report, sharedNow } from "./keeper";
 
 const PERIOD_MAX = 500;
 // Most attempts end before they are this share of a period old, and need no renewal.
@@ -49,6 +49,11 @@ export class Leases {
   add(id: string, onLost: () => void): void {
     this.held.set(id, { since: performance.now(), onLost });
     this.keeper?.keep([id], this.awake);
+  }
+
+  /** Lets the thread send the report if the event loop is blocked when that is due. */
+  watch(report: Report): void {
+    if (this.held.has(report.id)) this.keeper?.watch(report);
   }
 
   delete(id: string): void {

@@ -19,6 +19,7 @@ type Work = (transaction: Transaction) => Promise<string>;
 export class LocalAttempt {
   private readonly markers: Markers;
   private hooks?: Promise<unknown>;
+  private finished?: Promise<void>;
 
   constructor(
     private readonly job: Job,
@@ -27,12 +28,13 @@ export class LocalAttempt {
     this.markers = new Markers(new Side(job.state.cluster, job, registry), job.attempt, job.expiry);
   }
 
-  /** Finds out what the marker holds, and reports that. */
+  /** Finds out what the marker holds, and reports that. In a run, it may leave the report to a later step. */
   async run(work: Work, sweeper: Sweeper): Promise<void> {
     const { state } = this.job;
     try {
       const { isRefusal, value } = await this.decide(work);
       if (isRefusal) throw new Refused(value);
+      if (await this.goAhead(value, sweeper)) return;
       state.result = value;
       await state.cluster.commit(state);
     } catch (error) {
@@ -40,9 +42,21 @@ export class LocalAttempt {
       await giveUp(state, error);
       throw error;
     } finally {
-      await this.hooks;
-      await sweeper.offer(this.markers);
+      await this.finish(sweeper);
     }
+  }
+
+  /** Waits for the hooks, and for a sweep that has the only connection. */
+  private finish(sweeper: Sweeper): Promise<void> {
+    return (this.finished ??= Promise.resolve(this.hooks).then(() => sweeper.offer(this.markers)));
+  }
+
+  private async goAhead(value: string, sweeper: Sweeper): Promise<boolean> {
+    const { state, run } = this.job;
+    if (!run?.hasStepAhead || state.phase !== "committed" || value.startsWith(">") || state.hooks.length) return false;
+    // An ORM may have hooks of its own. They must neither hold up the report, nor use the next step's time.
+    await Promise.race([this.finish(sweeper), run.ended]);
+    return this.job.goAhead(value);
   }
 
   private async decide(work: Work): Promise<Marker> {

@@ -3,6 +3,7 @@
 import type { Engine } from "../branches/fate";
 import type { Log } from "../cluster/cluster";
 import { type Attempt, LEVEL } from "../cluster/protocol";
+import { levelOf } from "../cluster/released";
 import { needsLevel } from "../cluster/saga-data";
 import { inTrace } from "../cluster/trace";
 import { Turns } from "../cluster/turns";
@@ -11,6 +12,7 @@ import { Refused, shown, Unavailable } from "../common/errors";
 import { Backoff, ignore, Seldom } from "../common/waiting";
 import { registeredSource } from "../drivers/sources";
 import { runAttempt } from "../transaction/attempt";
+import type { Registry } from "../transaction/holdings";
 import { type Fixture, fixtureOf, type Runner } from "../transaction/runner";
 import { State } from "../transaction/state";
 import type { Transaction } from "../transaction/transaction";
@@ -18,12 +20,13 @@ import { Abandoned } from "./abandoned";
 import { Choice } from "./choice";
 import { Claimant, Claims } from "./claims";
 import { contextOf } from "./context";
-import { Job } from "./job";
+import { Job, type Slot } from "./job";
 import { Later } from "./later";
 import { Leases } from "./leases";
 import { LocalAttempt } from "./local";
 import type { Plan } from "./plan";
 import { isDeliberate, resultIn, traceback } from "./release";
+import { Run } from "./run";
 import { Sweeper } from "./sweeper";
 
 const SLOW_MAX = 1000;
@@ -72,7 +75,7 @@ export class Worker {
     const { cluster, own: log } = runner;
     [this.cluster, this.log, this.fixture] = [cluster, log, fixtureOf(cluster)];
     [this.concurrency, this.signal] = [concurrency, signal];
-    this.claims = new Claims(cluster, log, kind, plan.declaration, options);
+    this.claims = new Claims(cluster, log, kind, plan.declaration, options, () => this.writesMarkers());
     this.leases = new Leases(cluster, kind, this.claims.lease);
     this.abandoned = new Abandoned(log, kind, concurrency);
   }
@@ -98,10 +101,32 @@ export class Worker {
     return Boolean(this.signal?.aborted || this.refusal);
   }
 
+  private get registry(): Registry {
+    return this.fixture?.registry(this.runner.databases) ?? this.runner.databases;
+  }
+
+  /** The fake's steps need no marker, nor do those inside a test's transaction. */
+  private needsMarker(database: string | undefined, registry: Registry): boolean {
+    return database !== undefined && !this.cluster.standIn && !registeredSource(registry[database], false)?.enclose;
+  }
+
+  private writesMarkers(): boolean {
+    const { registry } = this;
+    return [...this.plan.code.values()].some(({ database }) => this.needsMarker(database, registry));
+  }
+
   /** One slot. */
   private async serve(): Promise<void> {
     const jobs: Job[] = [];
-    const claimant: Claimant = new Claimant(this.claims, (attempt) => jobs.push(this.accept(attempt, claimant)));
+    const claimant = new Claimant(this.claims, (attempt) => jobs.push(this.accept(attempt, slot)));
+    const slot: Slot = {
+      isStopping: () => this.isStopped,
+      next: () => (this.isStopped || this.abandoned.isFull ? undefined : claimant.next()),
+      follow: (attempt, run) => {
+        jobs.unshift(this.jobFor(attempt, slot, run));
+        return jobs[0];
+      },
+    };
     for (let backoff: Backoff | undefined; ;) {
       const { isStopped } = this;
       if (isStopped && !jobs.length) await claimant.answered();
@@ -127,24 +152,29 @@ export class Worker {
     else if (this.warnings.isDue()) this.log.warn(`the worker for ${this.kind} retries its claim: ${shown(error)}`);
   }
 
-  private accept(attempt: Attempt, claimant: Claimant): Job {
-    const state = new State(this.cluster, checkedId(attempt.id), this.runner.passedBlock);
-    const job = new Job(state, attempt, this.plan.code.get(attempt.step), {
-      isStopping: () => this.isStopped,
-      next: () => (this.isStopped || this.abandoned.isFull ? undefined : claimant.next()),
-    });
-    if (attempt.lease_millis) this.leases.add(state.id, () => job.lose());
+  private accept(attempt: Attempt, slot: Slot): Job {
+    const { cluster, leases } = this;
+    attempt.id = checkedId(attempt.id);
+    this.claims.level = levelOf(attempt);
+    if (attempt.lease_millis) leases.add(attempt.id, () => job.lose());
+    const run = attempt.local?.ahead?.length ? new Run(cluster, attempt, (report) => leases.watch(report)) : undefined;
+    const job = this.jobFor(attempt, slot, run);
     return job;
+  }
+
+  private jobFor(attempt: Attempt, slot: Slot, run?: Run): Job {
+    const state = new State(this.cluster, attempt.id, this.runner.passedBlock);
+    return new Job(state, attempt, this.plan.code.get(attempt.step), slot, run);
   }
 
   private forget(job: Job): void {
     job.end();
-    this.leases.delete(job.state.id);
+    if (!job.follower) this.leases.delete(job.state.id);
   }
 
   private async perform(job: Job): Promise<void> {
     const { attempt, state, expiry, code, heartbeats } = job;
-    const registry = this.fixture?.registry(this.runner.databases) ?? this.runner.databases;
+    const { registry } = this;
     const what = `${attempt.saga}: ${attempt.undo ? "the compensation of " : ""}${attempt.step}`;
     const run = attempt.undo ? code?.undo : code?.run;
     if (!code || !run) throw new Error(`${what} is not declared`);
@@ -173,10 +203,8 @@ export class Worker {
       return database ? transaction.at(database, (handle) => call(step, handle), { isolation }) : call(step);
     };
     try {
-      // The fake's steps need no marker, nor do those inside a test's transaction.
-      if (database && !this.cluster.standIn && !registeredSource(registry[database], false)?.enclose) {
-        await new LocalAttempt(job, registry).run(work, this.sweeper);
-      } else await runAttempt(state, registry, async (transaction) => (state.result = await work(transaction)));
+      if (this.needsMarker(database, registry)) await new LocalAttempt(job, registry).run(work, this.sweeper);
+      else await runAttempt(state, registry, async (transaction) => (state.result = await work(transaction)));
     } catch (error) {
       const entered = state.blockedAt(error);
       if (entered) turns.noteBlocked(entered, Object.keys(registry));

@@ -12,6 +12,8 @@ import type { AtOptions } from "./transaction";
 export interface StepHooks extends StepLimits {
   /** The claim that goes with the commit, unless the worker wants no more. */
   next(): Next | undefined;
+  /** If the attempt is a run, this ends it, and returns the JSON of the results of its earlier steps. */
+  passed(): string | undefined;
   /** Sends the progress of a heartbeat that was dropped. */
   beforeAbort(): Promise<void>;
   release(error: unknown): Release;
