@@ -73,6 +73,7 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         OUTBOX,
         CACHES,
         FORMER_PRIMARY,
+        "tests/test_local_runs.py",
         "tests/test_server.py",
         "tests/test_waits.py",
     ];

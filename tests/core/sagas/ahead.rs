@@ -115,6 +115,10 @@ async fn a_cancel_walks_through_a_lost_run() -> anyhow::Result<()> {
         second["local"]["close"] == "cancelled" && second["key"] == later[0]["key"],
         "{second}"
     );
+    ensure!(
+        second["failures"] == 1,
+        "its worker would not read the marker first: {second}"
+    );
     orders
         .abort(&second, json!({"refused": "cancelled"}))
         .await?;

@@ -388,6 +388,14 @@ fn answer(cx: &Context<'_>, call: WorkerCall, name: Option<&SagaName>) -> bool {
             .expired_before_millis
             .saturating_sub(cx.clock.skipped());
     }
+    let saga = name.and_then(|name| sagas.get(name));
+    if let Some(attempt) = attempt
+        .as_mut()
+        .filter(|_| saga.is_some_and(|saga| saga.step.reach > 0 && !saga.runs_ahead()))
+    {
+        // A lost run was an attempt at this step, too. So the worker reads the marker before it calls the function.
+        attempt.failures = attempt.failures.max(1);
+    }
     let response = v1::ClaimResponse {
         attempt,
         notice: notice.unwrap_or_default(),
