@@ -3,17 +3,14 @@
 
 import assert from "node:assert/strict";
 import { before, describe, test } from "node:test";
-import { guarded, LIBRARIES, openAll } from "./libraries.mjs";
+import { guarded } from "./libraries.mjs";
 import { Proxy } from "./proxy.mjs";
 import { through } from "./server.mjs";
 import * as shop from "./shop.mjs";
 import { plain, registered } from "./stacks.mjs";
 
 const { assertRows, behindGateway, client, DATABASES, gate, ignore, insert, isMysql, newPool, nextNumber, query, until } = shop;
-const CARRYING = isMysql ? Object.keys(LIBRARIES) : ["pg", "TypeORM", "Knex"];
-const STEPS = isMysql
-  ? { vote: /IS_USED_LOCK/, commit: /XA COMMIT/ }
-  : { check: /may not insert/, vote: /SAVEPOINT triumvir_vote/, accept: /RETURNING 1 \//, commit: /COMMIT PREPARED/ };
+const STEPS = { vote: /IS_USED_LOCK/, commit: /XA COMMIT/ };
 
 /** Returns `carried`, or else the reason that the cluster has. */
 async function wayOf(id) {
@@ -38,8 +35,8 @@ async function order(own, library = plain.library, more = ignore) {
 
 const takes = (way, ...args) => until(async () => way.test(await order(...args)));
 
-function smallPools(test, user) {
-  const pools = DATABASES.map((name) => [name, guarded(newPool(name, user, 1))]);
+function smallPools(test) {
+  const pools = DATABASES.map((name) => [name, guarded(newPool(name, undefined, 1))]);
   test.after(() => Promise.all(pools.map(([, pool]) => pool.end())));
   return Object.fromEntries(pools);
 }
@@ -58,21 +55,21 @@ async function failsAt(test, library, step, fault) {
   await takes(/^carried$/, own, library);
 }
 
+test("a commit in PostgreSQL says why its votes are not carried", { skip: isMysql || Boolean(process.env.WITHHOLD_OFFERS) }, () =>
+  takes(/only in MariaDB/, plain.client));
+
 describe("carried votes", { skip: !shop.canCarry && "the votes of this server are not carried" }, () => {
   before(shop.offered);
 
   for (const [name, { client: own, library }] of Object.entries(registered)) {
-    if (CARRYING.includes(name)) test(`${name} carries them`, () => takes(/^carried$/, own, library));
-    else test(`${name} says why it does not carry them`, () => takes(/^orders: the library/, own, library));
+    test(`${name} carries them`, () => takes(/^carried$/, own, library));
   }
 
-  for (const setting of isMysql ? ["autocommit = 0, wait_timeout = 777", "innodb_lock_wait_timeout = 7"] : ["synchronous_commit = off"]) {
+  for (const setting of ["autocommit = 0, wait_timeout = 777", "innodb_lock_wait_timeout = 7"]) {
     test(`a connection with ${setting} stays in its pool as it came`, async (test) => {
       const databases = smallPools(test);
-      const show = isMysql
-        ? "select concat_ws('/', connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit, @@in_transaction)"
-        : "select concat_ws('/', pg_backend_pid(), current_setting('lock_timeout'), current_setting('synchronous_commit'), " +
-          "now() = statement_timestamp(), (select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))";
+      const show =
+        "select concat_ws('/', connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit, @@in_transaction)";
       const look = async () => (await plain.value(databases.orders.query(show))).split("/");
       for (const onePhase of [false, true]) {
         const own = client({ databases, onePhase });
@@ -88,7 +85,7 @@ describe("carried votes", { skip: !shop.canCarry && "the votes of this server ar
 
   test("a session that the work has changed does not stay in its pool", async (test) => {
     const databases = smallPools(test);
-    const [set, show] = isMysql ? ["set time_zone = '+03:21'", "select @@time_zone"] : ["set timezone = 3", "show timezone"];
+    const [set, show] = ["set time_zone = '+03:21'", "select @@time_zone"];
     const earlier = await plain.value(databases.orders.query(show));
     await takes(/^carried$/, client({ databases }), undefined, (t) => t.at("orders", (db) => db.query(set)));
     assert.equal(await plain.value(databases.orders.query(show)), earlier);
@@ -117,29 +114,12 @@ describe("carried votes", { skip: !shop.canCarry && "the votes of this server ar
     assert.deepEqual(last.results, (await resultsOf({ firstAttempt: last.id })).results);
   });
 
-  if (!isMysql) {
-    test("a role without the right commits as usual, and says so", async (test) => {
-      for (const name of DATABASES) await query(name, "grant insert on t to narrow");
-      test.after(() => Promise.all(DATABASES.map((name) => query(name, "revoke insert on t from narrow"))));
-      const narrow = await openAll(plain.library, "narrow");
-      test.after(() => Promise.all(Object.values(narrow).map(plain.library.close)));
-      await takes(/^orders: the role narrow may not insert into triumvir_vote$/, client({ databases: narrow }));
-      // This session loses the right after its check.
-      const own = client({ databases: plain.databases });
-      await takes(/^carried$/, own);
-      const lose = (t) => t.at("orders", (db) => db.query("set local role narrow"));
-      await takes(/^orders: (the marker was refused|the role narrow may not)/, own, undefined, lose);
-    });
-  }
-
-  for (const name of CARRYING) {
-    const { databases, library } = registered[name];
-
+  for (const [name, { databases, library }] of Object.entries(registered)) {
     test(`${name}: an outdated offer is replaced`, async (test) => {
       let isOutdated = true;
       const change = async (_, forward) => {
         const answer = JSON.stringify(await forward());
-        return JSON.parse(isOutdated ? answer.replace(/(?<=lock_shared\(|'triumvir:)-?\d+/g, "1") : answer);
+        return JSON.parse(isOutdated ? answer.replace(/(?<='triumvir:)-?\d+/g, "1") : answer);
       };
       const own = await behindGateway(test, change, { databases });
       await takes(/has not found the adapter's lock/, own, library);
@@ -170,9 +150,7 @@ describe("carried votes", { skip: !shop.canCarry && "the votes of this server ar
     }
   }
 
-  for (const step of isMysql ? ["commit"] : ["accept", "commit"]) {
-    test(`the network hangs at the ${step}`, (test) => failsAt(test, plain.library, STEPS[step], ignore));
-  }
+  test("the network hangs at the commit", (test) => failsAt(test, plain.library, STEPS.commit, ignore));
 
   for (const arrives of [false, true]) {
     test(`the request for the record ${arrives ? "has no answer" : "is lost"}`, async (test) => {

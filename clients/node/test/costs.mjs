@@ -9,8 +9,7 @@ const FIRST_WORDS = /(?<=^|; )(BEGIN NOT ATOMIC |XA )?\w+/g;
 const IN_POSTGRES = ["BEGIN; DECLARE; SELECT", "insert", "CLOSE; PREPARE"];
 const IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"];
 const IN_MARIADB = ["connect", "SET", "XA START", "insert", "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"];
-const CARRIED_IN_POSTGRES = ["BEGIN; DECLARE; SELECT", "insert", "CLOSE; SAVEPOINT; INSERT; PREPARE; SELECT", "INSERT", "COMMIT"];
-const CARRIED_IN_MARIADB = [
+const CARRIED = [
   "SET",
   "XA START",
   "insert",
@@ -36,11 +35,10 @@ test("the round trips of a commit", async (test) => {
     return t.at("orders", (db) => db.query(insert(nextNumber())));
   };
   // A caller that retries by itself takes the usual way.
-  const firstAttempt = await triumvir.transact((t) => t.id);
-  await triumvir.transact(work, { firstAttempt });
-  await triumvir.transact(work, { firstAttempt });
+  const options = canCarry ? { firstAttempt: await triumvir.transact((t) => t.id) } : {};
+  await triumvir.transact(work, options);
+  await triumvir.transact(work, options);
   assert.deepEqual(sent, isMariadb ? IN_MARIADB : isMysql ? IN_MYSQL : IN_POSTGRES);
-  // A check may be due, and on a busy machine the adapter may take the branch over.
-  const carried = isMysql ? CARRIED_IN_MARIADB : CARRIED_IN_POSTGRES;
-  if (canCarry) await until(() => triumvir.transact(work).then(() => isDeepStrictEqual(sent, carried)));
+  // On a busy machine, the adapter may take the branch over.
+  if (canCarry) await until(() => triumvir.transact(work).then(() => isDeepStrictEqual(sent, CARRIED)));
 });

@@ -32,7 +32,7 @@ export const client = (options) => newClient({ replicas: cluster.replicas, ...op
 export const triumvir = client();
 
 const GALERA = "show variables where variable_name = 'wsrep_on' and value = 'ON'";
-export const canCarry = !process.env.WITHHOLD_OFFERS && (!isMysql || (isMariadb && !(await query("orders", GALERA)).length));
+export const canCarry = !process.env.WITHHOLD_OFFERS && isMariadb && !(await query("orders", GALERA)).length;
 
 /** Waits until votes can be carried. A new cluster makes its first offers after some seconds. */
 export async function offered() {

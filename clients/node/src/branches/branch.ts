@@ -87,12 +87,6 @@ export abstract class Branch {
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;
-  /** Why its library cannot carry the vote, if so. */
-  abstract whyNoVote(): string | undefined;
-  /** Prepares with the cluster's statements, in one message, and keeps the connection. */
-  abstract vote(statements: string[]): Promise<void>;
-  /** Commits what `vote` has prepared, in one message. */
-  abstract commitVoted(statements: string[]): Promise<void>;
   /**
    * Commits if `statements` succeed, and keeps the connection. Returns whether the commit is *clean*: it also succeeds if
    * somebody cancels its wait for the synchronous standby server.

@@ -94,15 +94,13 @@ export class Mysql extends Branch {
     return "true";
   }
 
-  whyNoVote(): string | undefined {
-    return this.database.isMariadb ? undefined : "the server is not MariaDB";
-  }
-
+  /** Prepares with the cluster's statements, in one message, and keeps the connection. */
   async vote(statements: string[]): Promise<void> {
     this.isVoting = true;
     await this.askLingering(...this.joined([RESTORE, ...statements]));
   }
 
+  /** Commits what `vote` has prepared, in one message. */
   async commitVoted(statements: string[]): Promise<void> {
     await this.ask(...this.joined(statements));
     this.isVoting = false;

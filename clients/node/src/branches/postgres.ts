@@ -68,21 +68,6 @@ export class Postgres extends Branch {
     return isPrompt ? '["commit-follows"]' : "true";
   }
 
-  whyNoVote(): string | undefined {
-    // The acceptance and the commit run outside any transaction, and their connection is closed if they hang.
-    if (this.session.isInTransaction) return "the library keeps its own transaction open on the connection";
-    return "joinsStatements" in this.session ? undefined : "the library hides its connection of pg";
-  }
-
-  async vote(statements: string[]): Promise<void> {
-    await this.checkLocks();
-    await this.end(...statements);
-  }
-
-  async commitVoted(statements: string[]): Promise<void> {
-    await this.ask(...statements);
-  }
-
   async commitAndKeep(...statements: string[]): Promise<boolean> {
     if (this.entry.state.step?.database && this.gate.isUsed) await this.checkLocks();
     return (await this.commitWatched(statements)) ?? false;

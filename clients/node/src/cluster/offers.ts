@@ -1,18 +1,16 @@
-// Whether the votes of each database can be carried: what the cluster offers, and what the sessions have allowed.
+// What the cluster offers for carrying the vote of each database.
 
 import { ignore } from "../common/waiting";
 
-// For so many milliseconds, an offer is used, and the reason why there is none, and the result of a check.
-const [OFFER_FOR, REFUSAL_FOR, CHECKED_FOR] = [30_000, 1000, 10_000];
+// For so many milliseconds, an offer is used, and the reason why there is none.
+const [OFFER_FOR, REFUSAL_FOR] = [30_000, 1000];
 
 /** The cluster's statements with which the vote of a database is carried. */
 export interface Offer {
   voter: string;
-  check: string;
   vote: string[];
+  /** The number of the error with which `vote` says that the work is prepared without a proof. */
   unproved: string;
-  vote_unproved: string[];
-  accept: string;
   commit: string[];
 }
 
@@ -27,7 +25,6 @@ export class Offers {
   isHeard = false;
   /** By database, with the time at which the cluster is asked again. */
   private readonly offerings = new Map<string, Offering & { due: number }>();
-  private readonly checks = new Map<string, { lack: string; until: number }>();
 
   /** `ask` asks the cluster about a database, and passes the answer to `hear`. */
   constructor(private readonly ask: (participant: string) => Promise<void>) {}
@@ -52,15 +49,5 @@ export class Offers {
   /** Drops an offer that has not held, unless a later one has replaced it. */
   spoil(participant: string, offer: Offer, why: string): void {
     if (this.offerings.get(participant)?.carried === offer) this.hear(participant, { not_carried: why });
-  }
-
-  /** What the sessions of a database lack, which is empty if they can carry votes. Returns nothing if a check is due. */
-  checked(participant: string): string | undefined {
-    const known = this.checks.get(participant);
-    return known && performance.now() < known.until ? known.lack : undefined;
-  }
-
-  setChecked(participant: string, lack: string): void {
-    this.checks.set(participant, { lack, until: performance.now() + CHECKED_FOR });
   }
 }

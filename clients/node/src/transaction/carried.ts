@@ -1,6 +1,6 @@
 // Carries the votes of the databases where that is possible, and commits there. See docs/internals/carried-votes.md.
 
-import { Branch } from "../branches/branch";
+import { Mysql } from "../branches/mysql";
 import { STEP_MAX, Voter } from "../branches/voter";
 import { explain } from "../cluster/exchange";
 import { ENDED_OTHERWISE } from "../cluster/protocol";
@@ -28,7 +28,7 @@ export class Ballot {
   /** Prepares the branches. They keep their connections if their votes are carried. */
   async prepare(signal?: AbortSignal): Promise<void> {
     const { state } = this;
-    const why = this.exclusion() ?? (await this.findVoters());
+    const why = this.exclusion() ?? this.findVoters();
     if (why !== undefined) {
       if (why && state.cluster.offers.isHeard) state.votes = { not_carried: why };
       return prepareAll(state, this.branches, state.isPrompt);
@@ -47,7 +47,8 @@ export class Ballot {
   async commit(signal?: AbortSignal): Promise<boolean> {
     const { state, voters } = this;
     if (!voters.length) return false;
-    const commits = state.votes?.carried?.proved && (await this.record(signal)) ? await this.commitHere() : [];
+    const mayCommit = state.votes?.carried?.proved && (await this.record(signal));
+    const commits = mayCommit ? await Promise.all(voters.map((voter) => voter.commit())) : [];
     this.hasCommitted = commits.includes(true);
     await this.letGo();
     if (!this.hasCommitted) return false;
@@ -77,7 +78,7 @@ export class Ballot {
   }
 
   /** Sets `voters`, or returns why one of the databases cannot be a voter. */
-  private async findVoters(): Promise<string | undefined> {
+  private findVoters(): string | undefined {
     const { offers } = this.state.cluster;
     // Each database is looked up, so that all offers are renewed together.
     const all = this.branches.map(({ visit: { participant }, branch }) => ({ participant, branch, ...offers.get(participant) }));
@@ -85,14 +86,11 @@ export class Ballot {
     const voters: Voter[] = [];
     for (const { participant, branch, carried, not_carried } of all) {
       if (!carried) return not_carried ? `${participant}: ${not_carried}` : "";
-      if (!(branch instanceof Branch)) return `${participant}: another copy of the package has the connection`;
-      const why = branch.source.lender?.isSingle ? "the database is a single connection, and no pool" : branch.whyNoVote();
-      if (why) return `${participant}: ${why}`;
+      if (!(branch instanceof Mysql)) return `${participant}: another copy of the package has the connection`;
+      if (branch.source.lender?.isSingle) return `${participant}: the database is a single connection, and no pool`;
+      if (!branch.database.isMariadb) return `${participant}: the server is not MariaDB`;
       voters.push(new Voter(branch, carried, digits));
     }
-    const lacks = await allEnded(voters.map((voter) => voter.check()));
-    const first = lacks.findIndex(Boolean);
-    if (first >= 0) return `${voters[first].participant}: ${lacks[first]}`;
     this.voters = voters;
     return undefined;
   }
@@ -100,13 +98,6 @@ export class Ballot {
   /** Returns whether the cluster lets this process commit. */
   private async record(signal?: AbortSignal): Promise<boolean> {
     return (await this.state.cluster.tryCommit(this.state, "recorded", STEP_MAX, signal))?.outcome === "recorded";
-  }
-
-  /** Returns for each branch whether it is committed for certain. */
-  private async commitHere(): Promise<boolean[]> {
-    const first = this.voters.find(({ offer }) => offer.accept);
-    if (first && !(await first.accept())) return [];
-    return Promise.all(this.voters.map((voter) => voter.commit()));
   }
 }
 

@@ -18,10 +18,7 @@ const OUTCOMES = {
   forbidden: [403, { code: "TV0053", applied: "not-applied", retry: "no" }],
 };
 // Each step is one message, which has nothing else.
-const MESSAGES = {
-  postgres: { vote: "CLOSE \\w+; %; more", vote_unproved: "%; more", accept: "%", commit: "%" },
-  mariadb: { vote: "BEGIN NOT ATOMIC SET [^;]+; %; more; END", commit: "BEGIN NOT ATOMIC assert; %; END" },
-};
+const MESSAGES = { vote: "BEGIN NOT ATOMIC SET [^;]+; %; more; END", commit: "BEGIN NOT ATOMIC assert; %; END" };
 
 // No step runs out of time by itself, however busy the machine is. The script ends the second of a step.
 const seconds = new Set();
@@ -41,7 +38,6 @@ class Script {
   faults = [];
   held = new Set();
   begins = 0;
-  checks = 0;
   onSend = ignore;
 
   static async start(test, databases, answers) {
@@ -79,15 +75,13 @@ class Script {
     const { kind, i } = own;
     if (!this.held.has(own) || own.isClosed || /XA ROLLBACK/.test(text)) this.faults.push(`db${i} gets ${text}`);
     if (own.isLost) throw own.isLost;
-    if (text === "check") return (this.checks++, this.answers[`check ${i}`] && "no right");
     const fits = ([step, form]) => new RegExp(`^${form.replace("%", `${step} ${this.id} ${this.voters}`)}$`).test(text);
-    const [step] = Object.entries(MESSAGES[kind]).find(fits) ?? (/PREPARE/.test(text) ? ["prepare"] : []);
+    const [step] = Object.entries(MESSAGES).find(fits) ?? (/PREPARE/.test(text) ? ["prepare"] : []);
     if (!step) return kind === "mariadb" ? "MariaDB" : "read committed,5s,,";
     const answer = this.note(`${step} ${i}`);
     if (!answer) return undefined;
     if (answer === "silent") return ((own.isBusy = true), gate());
-    const [errno, code] = answer === "unproved" ? [1231, "22007"] : [1105, "P0001"];
-    const fields = kind === "mariadb" ? { errno, sqlState: "HY000" } : { code, severity: "ERROR" };
+    const fields = { errno: answer === "unproved" ? 1231 : 1105, sqlState: "HY000" };
     const error = Object.assign(new Error(step), answer === "lost" ? { code: "ECONNRESET" } : fields);
     if (answer === "lost") own.isLost = error;
     this.failure ??= error;
@@ -97,11 +91,7 @@ class Script {
   describe(name) {
     const [i, all] = [Number(name.slice(2)), "{txn} {voters}"];
     const kind = this.databases[i];
-    const own =
-      kind === "mariadb"
-        ? { check: "", unproved: "1231", vote_unproved: [], accept: "", commit: ["assert", `commit ${all}`] }
-        : { check: "check", unproved: "22007", vote_unproved: [`vote_unproved ${all}`, "more"], accept: `accept ${all}` };
-    const carried = { voter: `00${9 - i}`, vote: [`vote ${all}`, "more"], commit: [`commit ${all}`], ...own };
+    const carried = { voter: `00${9 - i}`, vote: [`vote ${all}`, "more"], unproved: "1231", commit: ["assert", `commit ${all}`] };
     const said = { lacks: { not_carried: "no offer" }, older: {} }[this.answers[`offer ${i}`]] ?? { carried };
     this.begins++;
     return { kind, prepare: "prepare", identity: { query: "name", value: "" }, ...said };
@@ -165,36 +155,36 @@ for (const { name, databases, answers, sends, result } of cases) {
   });
 }
 
-const BOTH = ["postgres", "mariadb"];
+const BOTH = ["mariadb", "mariadb"];
 const VOTED = "vote 0, vote 1";
-const CARRIED = `${VOTED}; record; accept 0; commit 0, commit 1`;
+const CLOSED = "close 0, close 1";
+const CARRIED = `${VOTED}; record; commit 0, commit 1`;
 const groupsOf = (sends) => sends.split("; ").map((group) => group.split(", "));
 
 for (const [name, answers, result, sends] of [
-  ["a silent record", { record: "silent" }, "committed", `${VOTED}; record; close 1; hand over`],
-  ["a silent acceptance", { "accept 0": "silent" }, "committed", `${VOTED}; record; accept 0; close 1; hand over`],
+  ["a silent record", { record: "silent" }, "committed", `${VOTED}; record; ${CLOSED}; hand over`],
   ["a silent commit", { "commit 1": "silent", "hand over": "silent" }, "committed", `${CARRIED}; close 1; hand over`],
   [
     "a refusal after the record",
-    { "accept 0": "error", "hand over": "forbidden" },
+    { "commit 0": "error", "commit 1": "error", "hand over": "forbidden" },
     "unknown",
-    `${VOTED}; record; accept 0; close 1; hand over; abort`,
+    `${CARRIED}; ${CLOSED}; hand over; abort`,
   ],
-  ["two refusals", { record: "forbidden", "hand over": "forbidden" }, "refused", `${VOTED}; record; close 1; hand over; abort`],
+  ["two refusals", { record: "forbidden", "hand over": "forbidden" }, "refused", `${VOTED}; record; ${CLOSED}; hand over; abort`],
   [
     "an earlier cluster",
     { "offer 0": "older", "offer 1": "older" },
     "committed",
-    "prepare 0, prepare 1; close 1; request without a word",
+    `prepare 0, prepare 1; ${CLOSED}; request without a word`,
   ],
 ]) {
   test(`carried votes: ${name}`, async (test) => (await Script.start(test, BOTH, answers)).attempt(result, groupsOf(sends)));
 }
 
 for (const [at, result, sends] of [
-  ["vote 1", "aborterror", `${VOTED}; close 1; abort`],
-  ["record", "aborterror", `${VOTED}; record; close 1; abort`],
-  ["accept 0", "committed", CARRIED],
+  ["vote 1", "aborterror", `${VOTED}; ${CLOSED}; abort`],
+  ["record", "aborterror", `${VOTED}; record; ${CLOSED}; abort`],
+  ["commit 0", "committed", CARRIED],
 ]) {
   test(`carried votes: the caller gives up at ${at}`, async (test) => {
     const [script, controller] = [await Script.start(test, BOTH, {}), new AbortController()];
@@ -203,28 +193,27 @@ for (const [at, result, sends] of [
   });
 }
 
-test("offers and checks are renewed, and no transaction waits for an offer", async (test) => {
-  const script = await Script.start(test, ["postgres"], {});
-  const [carried, usual] = ["vote 0; record; accept 0; commit 0", "prepare 0; request"];
+test("offers are renewed, and no transaction waits for an offer", async (test) => {
+  const script = await Script.start(test, ["mariadb"], {});
+  const [carried, usual] = ["vote 0; record; commit 0", "prepare 0; close 0; request"];
   let [now, heard] = [Math.ceil(performance.now()), 0];
   test.mock.method(performance, "now", () => now);
   const { offers } = script.client.cluster;
   const hear = offers.hear.bind(offers);
   offers.hear = (name, said) => (hear(name, said), (heard = script.begins));
-  const after = async (millis, answers, sends, begins, checks) => {
+  const after = async (millis, answers, sends, begins) => {
     [now, script.answers] = [now + millis, answers];
     await script.attempt("committed", groupsOf(sends));
     await until(() => heard >= begins);
-    assert.deepEqual([script.begins, script.checks], [begins, checks]);
+    assert.equal(script.begins, begins);
   };
-  await after(0, { "offer 0": "lacks" }, usual, 1, 0);
-  await after(0, {}, usual, 1, 0);
-  await after(2000, {}, usual, 2, 0);
-  await after(0, {}, carried, 2, 1);
-  await after(9000, {}, carried, 2, 1);
-  await after(0, { "vote 0": "unproved" }, "vote 0; ask", 2, 1);
-  await after(2000, {}, usual, 3, 1);
-  await after(0, { "vote 0": "error" }, "vote 0; vote_unproved 0; ask", 3, 2);
-  await after(9000, {}, usual, 3, 2);
-  await after(31_000, {}, carried, 4, 3);
+  await after(0, { "offer 0": "lacks" }, usual, 1);
+  await after(0, {}, usual, 1);
+  await after(2000, {}, usual, 2);
+  await after(0, {}, carried, 2);
+  await after(9000, {}, carried, 2);
+  await after(0, { "vote 0": "unproved" }, "vote 0; close 0; ask", 2);
+  await after(2000, {}, usual, 3);
+  await after(0, {}, carried, 3);
+  await after(31_000, {}, carried, 4);
 });
