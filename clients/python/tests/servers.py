@@ -48,7 +48,7 @@ def can_carry():
     """Whether this kind of server has carried votes, and the cluster makes offers."""
     if os.environ.get("WITHHOLD_OFFERS"):
         return False
-    return not IS_MYSQL or "MariaDB" in query("orders", "select version()")[0][0]
+    return IS_MYSQL and "MariaDB" in query("orders", "select version()")[0][0]
 
 
 def create_tables():

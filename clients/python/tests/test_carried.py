@@ -5,7 +5,6 @@ they are about. Each of those transactions must commit.
 """
 
 import json
-import os
 import re
 import socket
 import threading
@@ -16,30 +15,19 @@ import servers
 import stacks
 from gateway import gateway, post
 from proxy import cut, start
-from servers import IS_MYSQL, numbers
+from servers import numbers
 from stacks import done
 from test_contract import Order, having
 
 pytestmark = [
-    pytest.mark.skipif(not servers.can_carry(), reason="the votes of MySQL are not carried"),
+    pytest.mark.skipif(not servers.can_carry(), reason="votes are carried only in MariaDB"),
     pytest.mark.usefixtures("offers"),
 ]
-STACKS = [*stacks.REGISTERED, *stacks.POOLS]
-if IS_MYSQL:
-    STACKS += [stacks.Alchemy(name, with_session=True, is_async=True).registered() for name in ("aiomysql", "asyncmy")]
-    STEPS = {"vote": b"IS_USED_LOCK", "commit": b"XA COMMIT"}
-    SESSION = "connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit"
-else:
-    STACKS += [stacks.Alchemy("psycopg2", with_session=True).registered()]
-    STACKS += [stacks.Alchemy("asyncpg", with_session=False, is_async=True, autocommit=True).registered()]
-    STEPS = {"check": b"may not insert", "vote": b"SAVEPOINT triumvir_vote", "accept": b"RETURNING 1"}
-    STEPS["commit"] = b"COMMIT PREPARED"
-    SESSION = (
-        "pg_backend_pid(), current_setting('lock_timeout'), current_setting('synchronous_commit'), "
-        "(select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid())"
-    )
+ASYNC = [stacks.Alchemy(name, with_session=True, is_async=True).registered() for name in ("aiomysql", "asyncmy")]
+STACKS = [*stacks.REGISTERED, *ASYNC]
+STEPS = {"vote": b"IS_USED_LOCK", "commit": b"XA COMMIT"}
+SESSION = "connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit"
 each, one = having(STACKS), having(STACKS[:1])
-only_postgres = pytest.mark.skipif(IS_MYSQL, reason="MariaDB has no such step")
 
 
 def place(stack, client=None, then=None):
@@ -126,8 +114,7 @@ class Cutter:
 @pytest.fixture
 def cutter(triumvir_cluster, monkeypatch):
     """It must come before `stack`, whose connections then go through it."""
-    made = Cutter(("127.0.0.1", servers.MYSQL["port"]) if IS_MYSQL else (os.environ["PGHOST"], os.environ["PGPORT"]))
-    monkeypatch.setenv("PGPORT", str(made.port))
+    made = Cutter(("127.0.0.1", servers.MYSQL["port"]))
     for options in servers.MYSQL, servers.PYMYSQL:
         monkeypatch.setitem(options, "port", made.port)
     yield made
@@ -150,8 +137,7 @@ def test_a_carried_commit_leaves_the_connection_as_it_came(triumvir_cluster, sta
         is_carried = way_of(triumvir_cluster, place(stack)) == "carried"
         after = stack.run(session())
         assert after[1:] == before[1:]
-        # A pool with several connections need not hand out the same one.
-        return is_carried and (after == before or stack in stacks.POOLS)
+        return is_carried and after == before
 
     assert servers.until(keeps_session)
 
@@ -165,8 +151,7 @@ def test_the_vote_is_one_message_and_the_package_commits(triumvir_cluster, cutte
 
     assert servers.until(commits_here)
     votes = [data for data in cutter.sent if STEPS["vote"] in data]
-    assert len(votes) == 2 and all(re.search(b"PREPARE.*(IS_USED_LOCK|advisory_lock)", data) for data in votes)
-    assert sum(b"RETURNING 1" in data for data in cutter.sent) == (not IS_MYSQL)
+    assert len(votes) == 2 and all(re.search(b"PREPARE.*IS_USED_LOCK", data) for data in votes)
 
 
 @each
@@ -188,27 +173,10 @@ def test_votes_that_are_not_carried_have_a_reason(triumvir_cluster, stack):
     assert "from the application" in way_of(triumvir_cluster, stack.run(stack.transact(with_own_connection)))
 
 
-@only_postgres
-@each
-def test_a_role_that_may_not_carry_votes(triumvir_cluster, stack):
-    async def narrow(transaction):
-        async with stack.at(transaction, "orders") as orders:
-            await stack.execute(orders, "set local role narrow")
-
-    takes(triumvir_cluster, stack, "^orders: the role narrow may not insert into triumvir_vote$", then=narrow)
-
-    def loses_the_right_after_its_check():
-        client = stack.new_client()
-        takes(triumvir_cluster, stack, "^carried$", client=client)
-        return way_of(triumvir_cluster, place(stack, client, narrow)).startswith("orders: the marker was refused")
-
-    assert servers.until(loses_the_right_after_its_check)
-
-
-@having(STACKS[:1] + STACKS[-2:])
+@having(STACKS[:1] + ASYNC)
 def test_an_outdated_offer_is_replaced(triumvir_cluster, stack):
     def change(_, answer):
-        text = re.sub(r"(lock_shared\(|'triumvir:)-?\d+", r"\g<1>1", json.dumps(answer[1]))
+        text = re.sub(r"'triumvir:-?\d+", "'triumvir:1", json.dumps(answer[1]))
         return (answer[0], json.loads(text)) if is_outdated else answer
 
     is_outdated = True
@@ -219,13 +187,10 @@ def test_an_outdated_offer_is_replaced(triumvir_cluster, stack):
         takes(triumvir_cluster, stack, "^carried$", client=client)
 
 
-@having(STACKS[:2] + STACKS[-2:])
+@having(STACKS[:2] + ASYNC)
 @pytest.mark.parametrize("step", STEPS)
 def test_a_connection_is_lost_at_each_step(cutter, stack, step):
     def has_lost():
-        # Only a new client checks its sessions, and only a new connection has no prepared statement for that.
-        stack.close()
-        stack.open()
         cutter.count = count
         place(stack)
         return cutter.count < count

@@ -17,7 +17,7 @@ VOTE = "BEGIN NOT ATOMIC SET; INSERT; SET; XA END; XA PREPARE; SET; END"
 IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"]
 # By server, and by whether the database is registered. What a driver sends by itself, such as BEGIN, is left out.
 EXPECTED = {
-    ("postgres", True): ["DECLARE; SELECT", "insert", "CLOSE; SAVEPOINT; INSERT; PREPARE; SELECT", "INSERT", "COMMIT"],
+    ("postgres", True): ["DECLARE; SELECT", "insert", "CLOSE; PREPARE"],
     ("postgres", False): ["SELECT; COMMIT; DECLARE; SELECT", "insert", "CLOSE; SELECT; PREPARE"],
     ("mysql", True): [*IN_MYSQL, "rollback"],
     ("mysql", False): IN_MYSQL,
@@ -37,12 +37,8 @@ def test_the_round_trips_of_a_commit(offers, monkeypatch, is_registered):
         monkeypatch.setattr(owner, method, noted)
 
     def lend():
-        nonlocal connection
         if IS_MYSQL and not connection.open:
             connection.connect()
-        elif not IS_MYSQL and connection.closed:
-            connection = servers.connect("orders")
-            connection.cursor_factory = cursor
         return nullcontext(connection)
 
     def work(transaction):
@@ -63,12 +59,11 @@ def test_the_round_trips_of_a_commit(offers, monkeypatch, is_registered):
             cursor = connection.cursor_factory = type("Cursor", (psycopg.Cursor,), {})
         spy(cursor, "execute", lambda text, *_: "; ".join(FIRST_WORDS.findall(text)))
         client.transact(work)
-        # On a busy machine, the adapter may take a carried branch over, or the session may be due for its check.
-        for _ in range(20 if is_registered else 1):
+        # On a busy machine, the adapter may take a carried branch over.
+        for _ in range(20 if is_registered and servers.can_carry() else 1):
             client.transact(work)
             if sent == EXPECTED[server, is_registered]:
                 break
         assert sent == EXPECTED[server, is_registered], str(sent)
         lend()  # PyMySQL cannot close a connection twice.
-    IS_MYSQL or connection.close()
     client.close()

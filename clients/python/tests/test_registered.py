@@ -19,6 +19,7 @@ import psycopg
 import pytest
 import servers
 import stacks
+from gateway import post
 from interpreter import together
 from servers import IS_MYSQL, numbers
 from test_contract import Order, OutOfStock, every, having, is_session, registered
@@ -85,6 +86,25 @@ def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch,
     is_carried = stack.is_registered and servers.can_carry()
     assert parts == ["carried" if is_carried else {"prepared": IS_MYSQL or ["commit-follows"]}, {"prepared": True}]
     assert order.is_placed()
+
+
+@pytest.mark.skipif(IS_MYSQL or bool(os.environ.get("WITHHOLD_OFFERS")), reason="it needs PostgreSQL's reason")
+@having(stacks.REGISTERED[:1])
+def test_the_votes_of_postgres_are_not_carried(stack, triumvir_cluster):
+    async def program(transaction):
+        await write(stack, "orders", next(numbers))(transaction)
+        await write(stack, "stock", next(numbers))(transaction)
+        return transaction.id
+
+    def has_reason():
+        # A new cluster may give another answer at first, and a client keeps that for a while.
+        with closing(stack.new_client()) as client:
+            txn = stack.run(stack.transact(program, client))
+        _, described = post(triumvir_cluster.replicas[0], f"/v1/transactions/{txn}", None, "GET")
+        assert not described["carried"]
+        return "only in MariaDB" in (described["not_carried"] or "")
+
+    assert servers.until(has_reason)
 
 
 KILLED = """

@@ -19,7 +19,7 @@ from triumvir.registered.driver import Carrier
 from triumvir.steps import run
 
 CASES = json.loads((Path(__file__).parents[3] / "carried.json").read_text())["cases"]
-STATEMENT = re.compile(r"\b(vote_unproved|vote|accept|commit) (\S+) of (\d+)")
+STATEMENT = re.compile(r"\b(vote|commit) (\S+) of (\d+)")
 COMMITTED = {"outcome": "committed", "results": {}, "applying": []}
 ANSWERS = {
     "recorded": (200, {**COMMITTED, "outcome": "recorded"}),
@@ -31,15 +31,12 @@ ANSWERS = {
 
 
 class ServerError(Exception):
-    """Both servers have it: `sqlstate` is that of PostgreSQL, and the first argument the number of MariaDB."""
+    """An error of MariaDB. Its first argument is the number."""
 
     __module__ = "pymysql.err"
 
-    def __init__(self, kind, is_unproved):
-        if kind == "postgres":
-            self.sqlstate, self.args = "22007" if is_unproved else "42501", ("no",)
-        else:
-            self.args = (1231 if is_unproved else 1142, "no")
+    def __init__(self, is_unproved):
+        self.args = (1231 if is_unproved else 1142, "no")
 
 
 class Script:
@@ -61,12 +58,8 @@ class Script:
         known = {"name": name, "kind": self.kinds[name], "prepare": "yes"}
         if answer := self.answers.get(f"offer {name[3:]}"):
             return {**known, "not_carried": "it has a standby"} if answer == "lacks" else known
-        offer = {step: [f"{step} {{txn}} of {{voters}}"] for step in ("vote", "vote_unproved", "commit")}
-        if self.kinds[name] == "postgres":
-            offer.update(check="check", unproved="22007", accept="accept {txn} of {voters}")
-        else:
-            offer.update(check="", unproved="1231", accept="", vote_unproved=[])
-        return {**known, "carried": {**offer, "voter": self.voter(name)}}
+        offer = {step: [f"{step} {{txn}} of {{voters}}"] for step in ("vote", "commit")}
+        return {**known, "carried": {**offer, "voter": self.voter(name), "unproved": "1231"}}
 
     def is_connected(self, replica):
         return True
@@ -127,8 +120,6 @@ class Database(Carrier):
         script = self.script
         if found := STATEMENT.search(statement):
             assert found.group(2, 3) == (script.txn, script.voters)
-        elif statement == "check":
-            return script.answers.get(f"check {self.name[3:]}")
         elif "PREPARE" not in statement:
             assert "XA ROLLBACK" not in statement
             return "MariaDB"
@@ -137,15 +128,9 @@ class Database(Carrier):
         answer = script.answers.get(step)
         self.keeps_work = self.kind == "mariadb" and answer != "lost" and bool(answer or "commit" not in step)
         if answer and answer != "hangs":
-            script.failures.append(OSError() if answer == "lost" else ServerError(self.kind, answer == "unproved"))
+            script.failures.append(OSError() if answer == "lost" else ServerError(answer == "unproved"))
             raise script.failures[-1]
         return None
-
-    def execute_all(self, statements):
-        return self.execute("; ".join(statements))
-
-    def execute_alone(self, statement):
-        yield self.execute(statement)
 
     def begin(self):
         pass
@@ -235,28 +220,27 @@ def test_the_connections_do_not_wait_for_a_silent_cluster(transact, monkeypatch)
 
 
 def test_a_record_leaves_the_outcome_unknown_if_the_cluster_is_gone_afterwards():
-    script = Script(["postgres"], {"accept 0": "lost", "hand over": "gone"})
+    script = Script(["mariadb"], {"commit 0": "lost", "hand over": "gone"})
     with pytest.raises(Unknown):
         with_threads(script)
 
 
-def test_an_acceptance_that_hangs_is_handed_over(monkeypatch):
+def test_a_commit_that_hangs_is_handed_over(monkeypatch):
     def hang(step):
-        if step == "accept 0":
+        if step == "commit 0":
             has_begun.set()
             may_end.wait()
 
     def release(database, close):
         usual(database, close)
-        if database.name == "db-0":
-            closed.set_result(close)
+        closed.set_result(close)
 
     def beside(steps, _):
         threading.Thread(target=run, args=steps).start()
         has_begun.wait()
 
     has_begun, may_end, closed, usual = threading.Event(), threading.Event(), Future(), Database.release
-    script = Script(["postgres", "mariadb"], {"accept 0": "hangs"})
+    script = Script(["mariadb"], {"commit 0": "hangs"})
     script.before = hang
     monkeypatch.setattr(Database, "release", release)
     # The time passes exactly when the statement is running.
@@ -264,12 +248,12 @@ def test_an_acceptance_that_hangs_is_handed_over(monkeypatch):
     with_threads(script)
     may_end.set()
     assert closed.result(180)
-    assert script.sent[2:] == ["record", "accept 0", "close 1", "hand over"]
+    assert script.sent == ["vote 0", "record", "commit 0", "hand over", "close 0"]
 
 
 def test_an_offer_is_renewed_beside_the_transactions(monkeypatch):
     monkeypatch.setattr(offers, "REFUSAL_SECONDS", 0)
-    script = Script(["postgres"], {"offer 0": "lacks"})
+    script = Script(["mariadb"], {"offer 0": "lacks"})
     client = script.client(Triumvir)
     with_threads(script, client)
     script.answers = {}

@@ -1,4 +1,4 @@
-"""Whether the votes of each database can be carried: what the cluster offers, and what the sessions have allowed."""
+"""What the cluster offers for carrying the votes of each database."""
 
 from __future__ import annotations
 
@@ -10,10 +10,8 @@ from typing import Any
 
 # After so many seconds, an offer is asked for again. That also reads the cluster's clock, before a transaction has to.
 OFFER_SECONDS = 30.0
-# For so many seconds, the reason why there is no offer is used.
+# For so many seconds, the reason why MariaDB has no offer is used.
 REFUSAL_SECONDS = 1.0
-# For so many seconds, the result of a check holds.
-CHECK_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -21,27 +19,24 @@ class Offer:
     """The cluster's statements with which the vote of a database is carried."""
 
     voter: str
-    check: str
     vote: Sequence[str]
     unproved: str
-    vote_unproved: Sequence[str]
-    accept: str
+    """The number of the error after which the work is prepared, but the vote is not proved."""
     commit: Sequence[str]
 
 
 class Standing:
-    """What is known about the votes of one database. A race between threads costs at most a request or a check."""
+    """What is known about the votes of one database. A race between threads costs at most a request."""
 
     def __init__(self) -> None:
         self.offer: Offer | str = ""
         """The statements, or why there are none. A cluster of an earlier version does not say that."""
         self._due = -math.inf
-        self._checked = "", -math.inf
 
     def hear(self, said: Mapping[str, Any]) -> None:
         carried, why = said.get("carried"), said.get("not_carried") or ""
         self.offer = Offer(*(carried[field.name] for field in fields(Offer))) if carried else why
-        self._due = time.monotonic() + (REFUSAL_SECONDS if why else OFFER_SECONDS)
+        self._due = time.monotonic() + (REFUSAL_SECONDS if why and said["kind"] == "mariadb" else OFFER_SECONDS)
 
     def begin_asking(self) -> bool:
         """Returns whether it is time to ask the cluster. If so, the caller must do that."""
@@ -53,14 +48,6 @@ class Standing:
         """Drops an offer that has not held, unless a later one has replaced it."""
         if self.offer is offer:
             self.offer, self._due = why, time.monotonic() + REFUSAL_SECONDS
-
-    def checked(self) -> str | None:
-        """What the sessions lack, which is empty if they lack nothing. After `None`, one of them must be checked."""
-        lack, until = self._checked
-        return lack if time.monotonic() < until else None
-
-    def set_checked(self, lack: str) -> None:
-        self._checked = lack, time.monotonic() + CHECK_SECONDS
 
 
 class Offers:

@@ -26,9 +26,8 @@ from ..sql.sessions import SessionMark, mark
 from ..steps import Steps, Wait, run
 from ..transactions import marks, objects
 from ..transactions.context import Runner, check_stray, runner
-from .below import Below
 from .block import BUSY, Block
-from .driver import Driver, needs_begin
+from .driver import UNKNOWN_LIBRARY, Carrier, Driver, needs_begin
 
 if TYPE_CHECKING:
     from .held import Held
@@ -299,7 +298,7 @@ def checked_out(engine: Engine, timeout: float) -> Steps[Any]:
     return None if taking.exception() else taking.result()
 
 
-class Alchemy(Below):
+class Alchemy(Carrier):
     shows_statements = True
     is_concurrent = False
 
@@ -354,6 +353,10 @@ class Alchemy(Below):
         if self.engine.dialect.driver.startswith("psycopg") and getattr(self.connection, "prepare_threshold", 1) != 0:
             statements = ["; ".join(statements)]
         return super().execute_all(statements)
+
+    def obstacle(self) -> str:
+        is_known = self.engine.dialect.driver in ("pymysql", "mysqldb", "aiomysql", "asyncmy")
+        return "" if is_known else UNKNOWN_LIBRARY
 
     def before_statement(self, text: str, values: Any) -> str:
         held = self.held

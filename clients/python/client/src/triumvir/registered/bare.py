@@ -7,15 +7,11 @@ from contextlib import closing, suppress
 from typing import Any
 
 from ..causes import MYSQL_DRIVERS
-from ..errors import NotPrepared
-from ..sql.drivers import first_value, is_idle
-from ..sql.mistakes import ALREADY_OPEN
-from ..steps import Steps, result_of
+from ..sql.drivers import first_value
+from ..steps import Steps
 from .block import Block
-from .driver import Carrier, needs_begin
+from .driver import UNKNOWN_LIBRARY, Carrier, needs_begin
 from .handles import Connection
-
-UNKNOWN_LIBRARY = "the package does not know the library of this connection"
 
 
 class Bare(Carrier):
@@ -38,19 +34,7 @@ class Bare(Carrier):
             return first_value(cursor.fetchone() if cursor.description else None)
 
     def obstacle(self) -> str:
-        return "" if self.kind else UNKNOWN_LIBRARY
-
-    def execute_alone(self, statement: str) -> Steps[None]:
-        was_autocommit = getattr(self.connection, "autocommit", True)
-        yield self.set_autocommit(True)
-        yield from result_of(self.execute_all([statement]))
-        if not is_idle(self.connection):
-            # A proxy may have begun a transaction, and then nothing is stored.
-            raise NotPrepared(ALREADY_OPEN)
-        yield self.set_autocommit(was_autocommit)
-
-    def set_autocommit(self, value: bool) -> Any:
-        """A library that has no such mode begins no transaction by itself."""
+        return UNKNOWN_LIBRARY
 
     def handle(self, block: Block) -> Any:
         return Connection(self.connection, block)
@@ -97,12 +81,6 @@ class Psycopg2(Bare):
     def execute_all(self, statements: Sequence[str]) -> Any:
         return self.execute("; ".join(statements))
 
-    def set_autocommit(self, value: bool) -> None:
-        if self.connection.autocommit != value:
-            # Past the proxy of a pool or a tracer.
-            with closing(self.connection.cursor()) as cursor:
-                cursor.connection.autocommit = value
-
 
 class Psycopg(Bare):
     """psycopg 3, with threads and with asyncio."""
@@ -127,9 +105,6 @@ class Psycopg(Bare):
         # A pipeline takes one command at a time.
         is_pipeline = self.connection.pgconn.pipeline_status
         return super().execute_all(statements) if is_pipeline else self.execute("; ".join(statements))
-
-    def obstacle(self) -> str:
-        return "the connection is in a pipeline" if self.connection.pgconn.pipeline_status else ""
 
     def rollback(self) -> Steps[None]:
         yield self.connection.rollback()

@@ -10,7 +10,7 @@ from .held import prepare_all
 from .voter import Voter
 
 VOTERS_MAX = 3
-# For so many seconds, the connections wait for the record, for the acceptance, and for the commits.
+# For so many seconds, the connections wait for the record, and for the commits.
 STEP_SECONDS = 1.0
 # For so many seconds, a transaction that is known to be committed waits until the adapters have applied the rest.
 APPLY_SECONDS = 2.0
@@ -20,7 +20,7 @@ def prepare(transaction: Branches) -> Steps[list[Voter]]:
     """Prepares all registered databases. Returns them if their votes are proved: they then keep their connections."""
     state, request = transaction._state, transaction._state.commit
     yield from state.databases.reserve.give_back()
-    voters = yield from find_voters(transaction)
+    voters = find_voters(transaction)
     if isinstance(voters, str):
         request.not_carried = voters if state.cluster.offers.are_known else ""
         yield from prepare_all(state)
@@ -40,7 +40,7 @@ def prepare(transaction: Branches) -> Steps[list[Voter]]:
     return []
 
 
-def find_voters(transaction: Branches) -> Steps[list[Voter] | str]:
+def find_voters(transaction: Branches) -> list[Voter] | str:
     """All branches, or else why their votes cannot be carried. That is empty if no word is needed."""
     state, voters = transaction._state, []
     if (why := obstacle(transaction)) is not None:
@@ -55,10 +55,7 @@ def find_voters(transaction: Branches) -> Steps[list[Voter] | str]:
             return f"{name}: the application has its own driver"
         if why := held.driver.obstacle():
             return f"{name}: {why}"
-        voters.append(Voter(held, held.driver, offer))
-    for one in voters:
-        if why := (yield from one.lack()):
-            return f"{one.name}: {why}"
+        voters.append(Voter(held, offer))
     return voters
 
 
@@ -85,11 +82,7 @@ def commit(transaction: Branches, voters: list[Voter]) -> Steps[bool]:
     """Commits the branches and lets their connections go. Unless it returns true, the commit request must follow."""
     state = transaction._state
     if (yield from state.cluster.record(transaction, STEP_SECONDS)):
-        first = next((one for one in voters if one.offer.accept), None)
-        if first:
-            yield Beside([first.accept()], STEP_SECONDS)
-        if not first or first.has_accepted:
-            yield Beside([one.commit() for one in voters], STEP_SECONDS)
+        yield Beside([one.commit() for one in voters], STEP_SECONDS)
     for one in voters:
         yield from one.let_go()
     if not state.commit.is_certain:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from ..steps import Steps, result_of
+from ..steps import result_of
 
 if TYPE_CHECKING:
     from .block import Block
+
+UNKNOWN_LIBRARY = "the package does not know the library of this connection"
 
 
 class Driver:
@@ -71,14 +73,6 @@ class Carrier(Driver):
 
     def obstacle(self) -> str:
         """Why this connection cannot carry a vote. That is empty if it can."""
-        raise NotImplementedError
-
-    def execute_together(self, statements: Sequence[str]) -> Any:
-        """Sends several statements to PostgreSQL in one message."""
-        return self.execute_all(statements)
-
-    def execute_alone(self, statement: str) -> Steps[None]:
-        """After `rollback`, runs a statement in PostgreSQL outside any transaction. An error spoils the connection."""
         raise NotImplementedError
 
 

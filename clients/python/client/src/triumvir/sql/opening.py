@@ -68,11 +68,8 @@ def timeout(terms: Terms) -> float:
     return FURTHER_TIMEOUT if is_further else max(terms.state.retry.until - time.monotonic(), FURTHER_TIMEOUT)
 
 
-def break_off(connection: Any) -> None:
+def shut_down(connection: Any) -> None:
     """Wakes the thread or task that waits for this connection."""
-    if hasattr(connection, "terminate"):
-        connection.terminate()
-        return
     with socket.socket(fileno=os.dup(number := connection.fileno())) as copy:
         # If the driver has just closed the socket, its number may belong to another one.
         if connection.fileno() == number:
@@ -98,7 +95,7 @@ def bounded(terms: Terms, connection: Any) -> Iterator[None]:
         nonlocal has_expired
         with mutex:
             if has_expired := not is_over:
-                break_off(connection)
+                connection.terminate() if is_asyncpg else shut_down(connection)
 
     cancel = (
         asyncio.get_running_loop().call_later(seconds, expire).cancel
