@@ -18,7 +18,7 @@ import (
 
 const (
 	votersMax = 3
-	// The connections wait so long for the record, for the acceptance, and for the commits. Then the adapters commit.
+	// The connections wait so long for the record, and for the commits. Then the adapters commit.
 	stepMax = time.Second
 	// A transaction that is known to be committed waits so long until the adapters have applied the rest.
 	applyMax = 2 * time.Second
@@ -40,10 +40,7 @@ type carriedVotes struct {
 // vote prepares the branches in the registered databases. It returns them if their votes are proved, and they then
 // still have their connections.
 func (t *Transaction) vote(ctx context.Context) ([]branch.Voter, error) {
-	voters, why, err := t.findVoters(branch.Independent(ctx))
-	if err != nil {
-		return nil, err
-	}
+	voters, why := t.findVoters()
 	if voters == nil {
 		if t.client.offers.IsHeard() {
 			t.votes.NotCarried = why
@@ -74,25 +71,25 @@ func (t *Transaction) vote(ctx context.Context) ([]branch.Voter, error) {
 
 // findVoters returns all branches in the order of their names, or else why their votes cannot be carried. That is
 // empty if no word is needed.
-func (t *Transaction) findVoters(ctx context.Context) (voters []branch.Voter, why string, err error) {
+func (t *Transaction) findVoters() (voters []branch.Voter, why string) {
 	switch {
 	case len(t.prepared) == 0:
-		return nil, "", nil
+		return nil, ""
 	case t.attempt != nil:
-		return nil, "the transaction is a step of a saga", nil
+		return nil, "the transaction is a step of a saga"
 	case len(t.prepared) > len(t.branches):
-		return nil, "the transaction has a block of At, which prepares its work by itself", nil
+		return nil, "the transaction has a block of At, which prepares its work by itself"
 	case len(t.parts) > len(t.branches) || len(t.starts)+len(t.signals) > 0:
-		return nil, "the transaction has a part, or starts or signals a saga", nil
+		return nil, "the transaction has a part, or starts or signals a saga"
 	case len(t.branches) > votersMax:
-		return nil, "the transaction has more than 3 databases", nil
+		return nil, "the transaction has more than 3 databases"
 	case !t.isPrompt:
-		return nil, "an earlier attempt may have been too slow", nil
+		return nil, "an earlier attempt may have been too slow"
 	}
 	voters = make([]branch.Voter, 0, len(t.branches))
 	for name, shared := range t.branches {
 		if shared.Fake != nil {
-			return nil, "", nil
+			return nil, ""
 		}
 		// Each database is looked up, so that all offers are renewed together.
 		if offer, lack := t.client.offers.Get(name); offer != nil && shared.CanVote() {
@@ -102,15 +99,10 @@ func (t *Transaction) findVoters(ctx context.Context) (voters []branch.Voter, wh
 		}
 	}
 	if len(voters) < len(t.branches) {
-		return nil, why, nil
+		return nil, why
 	}
 	slices.SortFunc(voters, func(a, b branch.Voter) int { return strings.Compare(a.Participant, b.Participant) })
-	for i := range voters {
-		if lack, err := voters[i].Lack(ctx); lack != "" || err != nil {
-			return nil, voters[i].Participant + ": " + lack, err
-		}
-	}
-	return voters, "", nil
+	return voters, ""
 }
 
 // carry commits the branches whose votes are proved, and lets their connections go. Unless a branch is committed, it
@@ -148,13 +140,6 @@ func (t *Transaction) record(ctx context.Context) bool {
 
 // commitHere returns how many branches it has committed for certain.
 func commitHere(ctx context.Context, voters []branch.Voter) (count int) {
-	if first := slices.IndexFunc(voters, func(v branch.Voter) bool { return v.Offer.Accept != "" }); first >= 0 {
-		limited, cancel := context.WithTimeout(ctx, stepMax)
-		defer cancel()
-		if !voters[first].Accept(limited) {
-			return 0
-		}
-	}
 	limited, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
 	for _, err := range tasks.AtOnce(len(voters), func(i int) error { return voters[i].Commit(limited) }) {

@@ -16,7 +16,7 @@ type Driver interface {
 // A Conn is a connection of a [Driver]. The package begins and ends the transaction on it, and makes one call at a time.
 type Conn interface {
 	// Exec sends a text without parameters, and returns the number of rows of its last statement. Only PostgreSQL gets
-	// texts with several statements. It sends one message, and never adds a transaction, retries or reconnects.
+	// texts with several statements. It never retries or reconnects.
 	Exec(ctx context.Context, statement string) (int64, error)
 	// Ask returns the only value of a query as text, or "" for NULL and for no row.
 	Ask(ctx context.Context, statement string) (string, error)

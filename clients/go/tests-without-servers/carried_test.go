@@ -27,11 +27,6 @@ import (
 	"triumvir.dev/triumvir"
 )
 
-type postgresError string
-
-func (e postgresError) Error() string    { return "SQLSTATE " + string(e) }
-func (e postgresError) SQLState() string { return string(e) }
-
 // MySQLError has the name and the field of that of go-sql-driver/mysql.
 type MySQLError struct{ Number uint16 }
 
@@ -53,7 +48,6 @@ type ballot struct {
 	id      string
 	sent    []string
 	failure error // of the first statement that has failed
-	checks  int
 	begins  int
 }
 
@@ -94,12 +88,8 @@ func (v *voter) Acquire(Context) (triumvir.Conn, error) {
 func (v *voter) isMariaDB() bool { return v.Databases[v.number] == "mariadb" }
 func (v *voter) Key() any        { return v }
 
-func (v *voter) Ask(_ Context, query string) (string, error) {
-	if query == "check" {
-		return "no right", nil
-	}
-	return "mariadb", nil
-}
+// Ask returns the server, its autocommit, and the empty identity.
+func (v *voter) Ask(Context, string) (string, error) { return "mariadb/1/", nil }
 
 func (v *voter) Release(keep bool) {
 	equal(v.t, v.isHeld, true)
@@ -113,10 +103,7 @@ func (v *voter) Release(keep bool) {
 
 // stepOf also checks that a message has the whole step, and nothing that does not belong there.
 func (v *voter) stepOf(text string) string {
-	form := map[string]string{"vote": `CLOSE \w+; %s; more`, "vote_unproved": "%s; more", "accept": "%s", "commit": "%s"}
-	if v.isMariaDB() {
-		form = map[string]string{"vote": "BEGIN NOT ATOMIC SET [^;]+; %s; more; END", "commit": "BEGIN NOT ATOMIC assert; %s; END"}
-	}
+	form := map[string]string{"vote": "BEGIN NOT ATOMIC SET [^;]+; %s; more; END", "commit": "BEGIN NOT ATOMIC assert; %s; END"}
 	for step, pattern := range form {
 		if regexp.MustCompile("^" + fmt.Sprintf(pattern, step+" "+v.id+" "+v.voters()) + "$").MatchString(text) {
 			return step
@@ -134,9 +121,6 @@ func (v *voter) Exec(ctx Context, text string) (int64, error) {
 	switch {
 	case v.wasLost:
 		return 0, io.ErrUnexpectedEOF
-	case text == "check":
-		v.checks++
-		return map[string]int64{"lacks": 1}[v.Answers[fmt.Sprint("check ", v.number)]], nil
 	case step == "":
 		equal(v.t, strings.Contains(text, "XA ROLLBACK"), false)
 		return 1, nil
@@ -157,10 +141,8 @@ func (v *voter) Exec(ctx Context, text string) (int64, error) {
 		err, v.wasLost = io.ErrUnexpectedEOF, true
 	case answer == "uncoded":
 		err = errOutOfStock
-	case v.isMariaDB():
-		err = &MySQLError{map[string]uint16{"unproved": 1231, "error": 1105}[answer]}
 	default:
-		err = postgresError(map[string]string{"unproved": "22007", "error": fmt.Sprint("P000", len(step)%10)}[answer])
+		err = &MySQLError{map[string]uint16{"unproved": 1231, "error": 1105}[answer]}
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -172,17 +154,10 @@ func (b *ballot) describe(name string) map[string]any {
 	number := must(strconv.Atoi(name))
 	const values = " {txn} {voters}"
 	offer := map[string]any{
-		"voter": fmt.Sprintf("%03d", 9-number), "check": "check", "vote": []string{"vote" + values, "more"}, "unproved": "22007",
-		"vote_unproved": []string{"vote_unproved" + values, "more"}, "accept": "accept" + values, "commit": []string{"commit" + values},
-	}
-	if b.Databases[number] == "mariadb" {
-		offer["check"], offer["accept"], offer["vote_unproved"] = "", "", []string{}
-		offer["unproved"], offer["commit"] = "1231", []string{"assert", "commit" + values}
+		"voter": fmt.Sprintf("%03d", 9-number), "vote": []string{"vote" + values, "more"}, "unproved": "1231",
+		"commit": []string{"assert", "commit" + values},
 	}
 	said := map[string]any{"kind": b.Databases[number], "identity": map[string]string{"query": "name", "value": ""}}
-	if b.Databases[number] == "mariadb" {
-		delete(said, "identity")
-	}
 	switch b.Answers["offer "+name] {
 	case "lacks":
 		said["not_carried"] = "no offer"
@@ -319,12 +294,12 @@ func (b *ballot) expect(result, sends string) *ballot {
 }
 
 func newBallot(t *testing.T, answers map[string]string) *ballot {
-	return (&ballot{Databases: []string{"postgres", "mariadb"}, Answers: answers}).start(t)
+	return (&ballot{Databases: []string{"mariadb", "mariadb"}, Answers: answers}).start(t)
 }
 
 const (
-	whenCarried = "vote 0, vote 1; record; accept 0; commit 0, commit 1"
-	asUsual     = "prepare 0, prepare 1; close 1; request"
+	whenCarried = "vote 0, vote 1; record; commit 0, commit 1"
+	asUsual     = "prepare 0, prepare 1; close 0, close 1; request"
 )
 
 func TestTheSharedCasesOfCarriedVotes(t *testing.T) {
@@ -342,16 +317,15 @@ func TestMoreCasesOfCarriedVotes(t *testing.T) {
 		answers       map[string]string
 		result, sends string
 	}{
-		"a silent record":     {map[string]string{"record": "silent"}, "committed", voted + "record; close 1; hand over"},
-		"a silent acceptance": {map[string]string{"accept 0": "silent"}, "committed", voted + "record; accept 0; close 1; hand over"},
-		"a silent commit":     {map[string]string{"commit 1": "silent", "hand over": "silent"}, "committed", whenCarried + "; close 1; hand over"},
+		"a silent record": {map[string]string{"record": "silent"}, "committed", voted + "record; close 0, close 1; hand over"},
+		"a silent commit": {map[string]string{"commit 1": "silent", "hand over": "silent"}, "committed", whenCarried + "; close 1; hand over"},
 		"a refusal after the record": {
-			map[string]string{"accept 0": "error", "hand over": "forbidden"}, "unknown", voted + "record; accept 0; close 1; hand over; abort",
+			map[string]string{"commit 0": "lost", "commit 1": "lost", "hand over": "forbidden"}, "unknown", whenCarried + "; hand over; abort",
 		},
 		"a refusal of both requests": {
-			map[string]string{"record": "forbidden", "hand over": "forbidden"}, "refused", voted + "record; close 1; hand over; abort",
+			map[string]string{"record": "forbidden", "hand over": "forbidden"}, "refused", voted + "record; close 0, close 1; hand over; abort",
 		},
-		"a driver without codes": {map[string]string{"vote 0": "uncoded"}, "committed", voted + "vote_unproved 0; close 1; ask"},
+		"a driver without codes": {map[string]string{"vote 0": "uncoded"}, "failed", voted + "close 0, close 1; abort"},
 		"an earlier cluster":     {map[string]string{"offer 0": "older", "offer 1": "older"}, "committed", asUsual + " without a word"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -362,9 +336,9 @@ func TestMoreCasesOfCarriedVotes(t *testing.T) {
 
 func TestACallerWhoGivesUpWhileVotesAreCarried(t *testing.T) {
 	for at, want := range map[string][2]string{
-		"vote 1":   {"context canceled", "vote 0, vote 1; close 1; abort"},
-		"record":   {"is aborted: context canceled", "vote 0, vote 1; record; close 1; abort"},
-		"accept 0": {"committed", whenCarried},
+		"vote 1":   {"context canceled", "vote 0, vote 1; close 0, close 1; abort"},
+		"record":   {"is aborted: context canceled", "vote 0, vote 1; record; close 0, close 1; abort"},
+		"commit 0": {"committed", whenCarried},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -382,32 +356,32 @@ func TestACallerWhoGivesUpWhileVotesAreCarried(t *testing.T) {
 
 func TestADriverThatPanicsAfterTheRecordRollsNothingBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBallot(t, map[string]string{"accept 0": "panic"}).expect("", "vote 0, vote 1; record; accept 0; close 1; abort")
+		b := (&ballot{Databases: []string{"mariadb"}, Answers: map[string]string{"commit 0": "panic"}}).start(t)
+		b.expect("", "vote 0; record; commit 0; close 0; abort")
 		defer func() { equal(t, recover(), "a bug"); b.checkSends() }()
 		b.attempt(t.Context())
 	})
 }
 
-func TestOffersAndChecksAreRenewed(t *testing.T) {
+func TestOffersAreRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, ctx := (&ballot{Databases: []string{"postgres"}, Answers: map[string]string{"offer 0": "lacks"}}).start(t), t.Context()
-		const carried, usual = "vote 0; record; accept 0; commit 0", "prepare 0; request"
-		after := func(pause time.Duration, answers map[string]string, sends string, begins, checks int) {
+		b, ctx := (&ballot{Databases: []string{"mariadb"}, Answers: map[string]string{"offer 0": "lacks"}}).start(t), t.Context()
+		const carried, usual = "vote 0; record; commit 0", "prepare 0; close 0; request"
+		after := func(pause time.Duration, answers map[string]string, sends string, begins int) {
 			t.Helper()
 			time.Sleep(pause)
 			b.Answers = answers
 			b.expect("committed", sends).attempt(ctx)
-			equal(t, []int{b.begins, b.checks}, []int{begins, checks})
+			equal(t, b.begins, begins)
 		}
-		after(0, b.Answers, usual, 1, 0)
-		after(0, nil, usual, 1, 0)
-		after(2*time.Second, nil, usual, 2, 0) // It does not wait for the new offer.
-		after(0, nil, carried, 2, 1)
-		after(9*time.Second, nil, carried, 2, 1)
-		after(0, map[string]string{"vote 0": "unproved"}, "vote 0; ask", 2, 1)
-		after(2*time.Second, nil, usual, 3, 1)
-		after(0, map[string]string{"vote 0": "error"}, "vote 0; vote_unproved 0; ask", 3, 2)
-		after(9*time.Second, nil, usual, 3, 2)
-		after(time.Minute, nil, carried, 4, 3)
+		after(0, b.Answers, usual, 1)
+		after(0, nil, usual, 1)
+		after(2*time.Second, nil, usual, 2) // It does not wait for the new offer.
+		after(0, nil, carried, 2)
+		after(9*time.Second, nil, carried, 2)
+		after(0, map[string]string{"vote 0": "unproved"}, "vote 0; close 0; ask", 2)
+		after(2*time.Second, nil, usual, 3)
+		after(0, nil, carried, 3)
+		after(time.Minute, nil, carried, 4)
 	})
 }

@@ -22,9 +22,9 @@ import (
 	"triumvir.dev/triumvir"
 )
 
-// canCarry reports whether the server is PostgreSQL, or MariaDB without Galera, and the cluster makes offers.
+// canCarry reports whether the server is MariaDB without Galera, and the cluster makes offers.
 func canCarry() bool {
-	return os.Getenv("WITHHOLD_OFFERS") == "" && (!isMySQL || isMariaDB() && !hasRow("orders", "show variables where variable_name = 'wsrep_on' and value = 'ON'"))
+	return os.Getenv("WITHHOLD_OFFERS") == "" && isMariaDB() && !hasRow("orders", "show variables where variable_name = 'wsrep_on' and value = 'ON'")
 }
 
 func onlyWithCarriedVotes(t *testing.T) {
@@ -96,10 +96,7 @@ func (s *shop) takes(pattern string, then triumvir.Work) {
 
 func TestCarriedVotesLeaveTheConnectionAsItCame(t *testing.T) {
 	onlyWithCarriedVotes(t)
-	query := either(
-		"select concat_ws('/', pg_backend_pid(), current_setting('lock_timeout'), current_setting('synchronous_commit'), "+
-			"(select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))",
-		"select concat_ws('/', connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit, @@in_transaction)")
+	const query = "select concat_ws('/', connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit, @@in_transaction)"
 	keepsSession := func(t *testing.T, s *shop) {
 		until(t, "the session outlasts a carried commit", func() bool {
 			var before, after string
@@ -111,7 +108,7 @@ func TestCarriedVotesLeaveTheConnectionAsItCame(t *testing.T) {
 		})
 	}
 	eachShop(t, keepsSession)
-	for _, settings := range either([]string{" synchronous_commit=off"}, []string{"?autocommit=0&wait_timeout=777", "?innodb_lock_wait_timeout=7"}) {
+	for _, settings := range []string{"?autocommit=0&wait_timeout=777", "?innodb_lock_wait_timeout=7"} {
 		t.Run(settings, func(t *testing.T) {
 			s := plainShop(t)
 			s.reopen(dsn("orders") + settings)
@@ -135,40 +132,17 @@ func TestVotesThatAreNotCarriedHaveAReason(t *testing.T) {
 	})
 }
 
-func TestARoleThatMayNotCarryVotes(t *testing.T) {
-	onlyWithPostgres(t) // MariaDB needs no further right.
-	execute("orders", "grant select, insert on t to narrow")
-	defer execute("orders", "revoke select, insert on t from narrow")
-	eachDriver(t, func(t *testing.T, s *shop) {
-		// The session loses the right after its check.
-		s.takes("^carried$", nil)
-		s.takes("^orders: (the marker was refused|the role narrow may not)", s.ignoring("set local role narrow"))
-
-		s.reopen(asNarrow(dsn("orders")))
-		s.Client = must(triumvir.New(s.config()))
-		s.takes("^orders: the role narrow may not insert into triumvir_vote$", nil)
-	})
-}
-
-func TestVotesAreCarriedBehindAPooler(t *testing.T) {
+func TestPostgresSaysWhyItsVotesAreNotCarried(t *testing.T) {
 	onlyWithPostgres(t)
-	pooler, _ := startPooler(t, "2")
-	eachDriver(t, func(t *testing.T, s *shop) {
-		s.reopen(dsn("orders") + pooler)
-		s.Client = must(triumvir.New(s.config()))
-		until(t, "a transaction is carried", func() bool {
-			r := newRow()
-			defer r.isEverywhere(t)
-			return wayOf(s.commitsOnce(r, func(ctx Context, _ *Transaction) error {
-				return cmp.Or(s.orders.Exec(ctx, r.insert()), s.stock.Exec(ctx, r.insert()))
-			})) == "carried"
-		})
-	})
+	if os.Getenv("WITHHOLD_OFFERS") != "" {
+		t.Skip("the cluster withholds its offers")
+	}
+	plainShop(t).takes("only in MariaDB", nil)
 }
 
 func TestAnOutdatedOfferIsReplaced(t *testing.T) {
 	onlyWithCarriedVotes(t)
-	lock := regexp.MustCompile(`(lock_shared\(|'triumvir:)-?\d+`)
+	lock := regexp.MustCompile(`('triumvir:)-?\d+`)
 	eachDriver(t, func(t *testing.T, s *shop) {
 		var isOutdated atomic.Bool
 		isOutdated.Store(true)
@@ -221,10 +195,7 @@ func (c *cutConn) ExecContext(ctx Context, text string, args []driver.NamedValue
 
 func TestAConnectionIsLostAtEachStepOfCarriedVotes(t *testing.T) {
 	onlyWithCarriedVotes(t)
-	for step, pattern := range either(
-		map[string]string{"check": "may not insert", "vote": "SAVEPOINT triumvir_vote", "accept": "RETURNING", "commit": "COMMIT PREPARED"},
-		map[string]string{"vote": "IS_USED_LOCK", "commit": "XA COMMIT"},
-	) {
+	for step, pattern := range map[string]string{"vote": "IS_USED_LOCK", "commit": "XA COMMIT"} {
 		for when, arrives := range map[string]bool{" is lost": false, " has no answer": true} {
 			for where, names := range map[string][]string{" at orders": {"orders"}, " everywhere": databases} {
 				t.Run(step+when+where, func(t *testing.T) { losing(t, regexp.MustCompile(pattern), arrives, names) })

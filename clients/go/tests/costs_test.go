@@ -83,7 +83,12 @@ func connectorTo(database string) driver.Connector {
 }
 
 // newTill returns one whose votes are not carried, because only the commit through the adapters needs spare connections.
-func newTill(t *testing.T) *till { return tillBehind(t, passage.withoutOffers) }
+func newTill(t *testing.T) *till {
+	if canCarry() {
+		return tillBehind(t, passage.withoutOffers)
+	}
+	return tillBehind(t, passage.forward)
+}
 
 func tillBehind(t *testing.T, forward func(passage) (int, string)) *till {
 	c := &till{t: t, recorder: recorder{Connector: connectorTo("orders")}}
@@ -125,12 +130,10 @@ const (
 
 func TestTheRoundTripsOfACarriedCommit(t *testing.T) {
 	onlyWithCarriedVotes(t)
-	want := either(
-		[]string{"BEGIN; DECLARE; SELECT", "insert", "CLOSE; SAVEPOINT; INSERT; PREPARE; SELECT", "INSERT", "COMMIT"},
-		[]string{startsInMariaDB, "insert", "BEGIN NOT ATOMIC SET; INSERT; SET; XA END; XA PREPARE; SET; END", "BEGIN NOT ATOMIC SET; XA COMMIT; END"})
+	want := []string{startsInMariaDB, "insert", "BEGIN NOT ATOMIC SET; INSERT; SET; XA END; XA PREPARE; SET; END", "BEGIN NOT ATOMIC SET; XA COMMIT; END"}
 	var requests atomic.Int32
 	c := tillBehind(t, func(p passage) (int, string) { requests.Add(1); return p.forward() })
-	// Some transactions also have a check, and an adapter may take one over.
+	// A new connection is checked first, and an adapter may take a transaction over.
 	until(t, "a commit sends no more than that, and one request", func() bool {
 		sent := c.commit(func() {})
 		return requests.Swap(0) == 1 && slices.Equal(sent, want)

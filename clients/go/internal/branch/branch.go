@@ -171,7 +171,7 @@ func (b *Branch) Close(ctx context.Context) {
 	}
 	if b.hasVoted {
 		// MariaDB lets the adapter end the work only after its session has ended.
-		b.release(b.Kind == "postgres")
+		b.release(false)
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanUp)

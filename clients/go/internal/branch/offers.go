@@ -12,15 +12,12 @@ const (
 	offerFor = 30 * time.Second
 	// The reason why there is no offer is used for so long.
 	refusalFor = time.Second
-	// The result of a check holds for so long.
-	checkedFor = 10 * time.Second
 )
 
 // An Offer has the cluster's statements with which the vote of a database is carried.
 type Offer struct {
-	Voter, Check, Unproved, Accept string
-	Vote, Commit                   message
-	VoteUnproved                   message `json:"vote_unproved"`
+	Voter, Unproved string
+	Vote, Commit    message
 }
 
 // A message is a list of statements as one text.
@@ -33,7 +30,7 @@ func (m *message) UnmarshalJSON(list []byte) error {
 	return err
 }
 
-// Offers has what the cluster offers for each database, and what the sessions have allowed. It is safe for concurrent use.
+// Offers has what the cluster offers for each database. It is safe for concurrent use.
 type Offers struct {
 	// Ask asks the cluster about a database, and passes the answer to Hear. No transaction waits for it.
 	Ask func(participant string)
@@ -45,12 +42,10 @@ type Offers struct {
 
 // A standing is what is known about the votes of one database.
 type standing struct {
-	offer        *Offer
-	why          string    // why there is none. A cluster of an earlier version does not say
-	due          time.Time // when the cluster is asked again
-	isAsking     bool
-	lack         string // what the last check has found
-	checkedUntil time.Time
+	offer    *Offer
+	why      string    // why there is none. A cluster of an earlier version does not say
+	due      time.Time // when the cluster is asked again
+	isAsking bool
 }
 
 // change calls f under the lock.
@@ -104,13 +99,4 @@ func (o *Offers) spoil(participant string, offer *Offer, why string) {
 			s.offer, s.why, s.due = nil, why, time.Now().Add(refusalFor)
 		}
 	})
-}
-
-func (o *Offers) checked(participant string) (lack string, isKnown bool) {
-	o.change(participant, func(s *standing) { lack, isKnown = s.lack, time.Now().Before(s.checkedUntil) })
-	return lack, isKnown
-}
-
-func (o *Offers) setChecked(participant, lack string) {
-	o.change(participant, func(s *standing) { s.lack, s.checkedUntil = lack, time.Now().Add(checkedFor) })
 }
