@@ -12,11 +12,6 @@ pub(super) trait Dialect: Send + Sync {
     /// The statements, and the part for the commit request.
     fn prepare(&self, terms: &Terms, is_prompt: bool) -> (String, Part);
 
-    /// The statements before those with which the cluster lets this process carry the vote.
-    fn before_vote(&self, _: &Terms) -> String {
-        String::new()
-    }
-
     fn can_prepare(&self) -> bool {
         true
     }

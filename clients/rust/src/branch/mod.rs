@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use triumvir_client::{Part, TxnId};
 
-pub(crate) use self::carried::{Script, Unproved, Voted};
+pub(crate) use self::carried::{Script, Voted};
 use self::dialect::Dialect;
 pub(crate) use self::dialect::hex;
 pub(crate) use self::local::{Failed, LocalPool, Stage};

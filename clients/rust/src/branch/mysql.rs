@@ -62,10 +62,6 @@ impl Dialect for MySql {
         (last.join("; "), Part::Prepared(Vec::new()))
     }
 
-    fn before_vote(&self, _: &Terms) -> String {
-        RESTORE.to_owned()
-    }
-
     fn commit(&self, terms: &Terms, last: &str) -> String {
         let xid = xid(&terms.name, terms.txn);
         format!("{last}; {RESTORE}; XA END {xid}; XA COMMIT {xid} ONE PHASE")

@@ -120,10 +120,6 @@ impl Dialect for Postgres {
         (format!("{}; {}", self.unfence(), last.join("; ")), part)
     }
 
-    fn before_vote(&self, terms: &Terms) -> String {
-        format!("{}; {}", self.unfence(), close_guard(terms))
-    }
-
     fn commit(&self, terms: &Terms, last: &str) -> String {
         let (close, unfence) = (close_guard(terms), self.unfence());
         format!("{close}; {last}; {NO_STANDBY}; {unfence}; COMMIT")

@@ -5,17 +5,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::timeout;
 use triumvir_client::{Applied, CommitError, Part};
 use triumvir_wire::v1::{CarriedStatements, CarriedVotes};
 
 use super::attempt::{Attempt, Effect};
 use super::commit::{Done, Prepared, call_hooks, note_failure, prepare_in_time};
 use crate::Error;
-use crate::branch::{Branch, Script, Unproved, Voted};
-use crate::cluster::Cluster;
+use crate::branch::{Branch, Script, Voted};
 
 const VOTERS_MAX: usize = 3;
+
+const NO_LOCK: &str =
+    "the connection has not found the adapter's lock, or the server's settings have changed";
 
 /// For so long, the connections wait for the record. After that, the adapters commit.
 const RECORD_MAX: Duration = Duration::from_secs(1);
@@ -25,7 +26,7 @@ const APPLY_MAX: Duration = Duration::from_secs(2);
 
 impl Done {
     /// The statements for each branch. The error says why the votes cannot be carried, and is empty if no word is needed.
-    pub(super) async fn offers(&mut self) -> Result<Vec<Arc<CarriedStatements>>, String> {
+    pub(super) fn offers(&self) -> Result<Vec<Arc<CarriedStatements>>, String> {
         let (attempt, mut offers) = (&self.attempt, Vec::new());
         if self.branches.is_empty() || self.branches.iter().any(Branch::is_nested) {
             return Err(String::new());
@@ -41,8 +42,8 @@ impl Done {
         if !attempt.is_prompt.load(Ordering::Relaxed) {
             return Err("an earlier attempt was too slow".to_owned());
         }
-        for branch in &mut self.branches {
-            let offer = check(&attempt.cluster, branch).await;
+        for branch in &self.branches {
+            let offer = attempt.cluster.offers.get(&branch.terms.name);
             offers.push(offer.map_err(|why| match why.is_empty() {
                 true => why,
                 false => format!("{}: {why}", branch.terms.name),
@@ -97,23 +98,11 @@ impl Prepared {
             );
             votes.push(prepare_in_time(attempt, name, branch.vote(script)));
         }
-        let (mut all, mut ended, known) = (Vec::new(), Ok(()), &attempt.cluster.offers);
+        let (mut all, mut ended) = (Vec::new(), Ok(()));
         for (name, voted) in join_all(votes).await {
-            match voted
-                .as_ref()
-                .ok()
-                .and_then(|voted| voted.unproved.as_ref())
-            {
-                Some(Unproved::Offer(why)) => known.spoil(&name, why),
-                Some(Unproved::Marker(why)) => known.set_checked(&name, Err(why.clone())),
-                None => {}
-            }
-            if let Ok(Voted {
-                unproved: Some(Unproved::Offer(why) | Unproved::Marker(why)),
-                ..
-            }) = &voted
-            {
-                self.not_carried = format!("{name}: {why}");
+            if voted.as_ref().is_ok_and(|it| !it.is_proved) {
+                attempt.cluster.offers.spoil(&name, NO_LOCK);
+                self.not_carried = format!("{name}: {NO_LOCK}");
             }
             all.extend(voted.map_err(|error| note_failure(&mut ended, error)).ok());
             self.parts.push((name, Part::Prepared(Vec::new())));
@@ -138,7 +127,7 @@ impl Prepared {
     }
 
     /// Returns how many branches this process has committed. It leaves the others to their adapters.
-    async fn commit_here(&mut self, attempt: &Attempt, mut voted: Vec<Voted>) -> usize {
+    async fn commit_here(&mut self, attempt: &Attempt, voted: Vec<Voted>) -> usize {
         if !self.carried.as_ref().is_some_and(|votes| votes.proved) {
             return 0;
         }
@@ -153,32 +142,7 @@ impl Prepared {
         if recorded != Applied::Applied {
             return 0;
         }
-        if let Some(first) = voted.iter_mut().find(|it| !it.accepts_by_committing())
-            && !first.accept().await
-        {
-            return 0;
-        }
         let committed = join_all(voted.into_iter().map(Voted::commit)).await;
         committed.into_iter().filter(|is_done| *is_done).count()
     }
-}
-
-/// The offer for `branch`, if its session can use it.
-async fn check(cluster: &Cluster, branch: &mut Branch) -> Result<Arc<CarriedStatements>, String> {
-    let name = branch.terms.name.clone();
-    let offer = cluster.offers.get(&name)?;
-    let verdict = match cluster.offers.checked(&name) {
-        Some(known) => known,
-        None if offer.check.is_empty() => Ok(()),
-        None => {
-            // After a failure, the PREPARE reports what is wrong.
-            let Ok(Ok(lack)) = timeout(cluster.patience, branch.query(&offer.check)).await else {
-                return Err(String::new());
-            };
-            let verdict = lack.map_or(Ok(()), Err);
-            cluster.offers.set_checked(&name, verdict.clone());
-            verdict
-        }
-    };
-    verdict.map(|()| offer)
 }

@@ -92,7 +92,7 @@ impl Done {
                 Err(error) => return Err(attempt.fail(self.branches, error).await),
             }
         }
-        let not_carried = match self.offers().await {
+        let not_carried = match self.offers() {
             Ok(offers) => return self.carry(&offers).await.map(|()| Results::default()),
             Err(why) => why,
         };

@@ -59,14 +59,10 @@ impl Script {
         let kind = self.case["databases"][name.parse::<usize>().unwrap()]
             .as_str()
             .unwrap();
-        let only_postgres = |text: &str| (kind == "postgres").then(|| text.to_owned());
         let offer = v1::CarriedStatements {
             voter: format!("00{name}"),
-            check: only_postgres("#check").unwrap_or_default(),
             vote: vec!["#vote {txn} {voters}".to_owned()],
-            unproved: only_postgres("22007").unwrap_or("1231".to_owned()),
-            vote_unproved: only_postgres("#vote_unproved {txn}").into_iter().collect(),
-            accept: only_postgres("#accept {txn}").unwrap_or_default(),
+            unproved: "1231".to_owned(),
             commit: vec!["#commit {txn}".to_owned()],
         };
         let lacks = self.answer(&format!("offer {name}")) == "lacks";
@@ -210,28 +206,24 @@ impl Session for Connection {
         };
         let answer = self.script.send(&format!("{step} {}", self.at));
         self.has_work = self.is_mariadb && answer != "lost";
-        Err(Failed(match (answer, self.is_mariadb) {
-            ("", _) => return Ok(()),
-            ("lost", _) => Cause::Lost,
-            ("unproved", true) => Cause::Number(1231),
-            ("unproved", false) => Cause::State("22007".to_owned()),
-            (_, true) => Cause::Number(1142),
-            (_, false) => Cause::State("42501".to_owned()),
+        Err(Failed(match answer {
+            "" => return Ok(()),
+            "lost" => Cause::Lost,
+            "unproved" => Cause::Number(1231),
+            _ => Cause::Number(1142),
         })
         .into())
     }
 
     async fn query(&mut self, statement: &str) -> anyhow::Result<Option<String>> {
-        let lacks = self.script.answer(&format!("check {}", self.at)) == "lacks";
-        let answer = match statement {
-            "#check" => Some("no right").filter(|_| lacks),
-            _ if statement.contains("#identity") => Some("here"),
-            _ if self.is_mariadb => Some("mariadb"),
-            _ => Some(
-                r#"{"place": "", "is_fenced": false, "can_watch_client": false, "keeps_snapshot": false}"#,
-            ),
+        let answer = if statement.contains("#identity") {
+            "here"
+        } else if self.is_mariadb {
+            "mariadb"
+        } else {
+            r#"{"place": "", "is_fenced": false, "can_watch_client": false, "keeps_snapshot": false}"#
         };
-        Ok(answer.map(str::to_owned))
+        Ok(Some(answer.to_owned()))
     }
 
     async fn end(mut self: Box<Self>, statements: &str) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! docs/use/carried-votes.md. The other tests take that way, too, once the cluster makes its offers.
+//! docs/use/carried-votes.md. With MariaDB, the other tests take that way, too, once the cluster makes its offers.
 
 use std::time::Duration;
 
@@ -29,16 +29,10 @@ async fn commit_until(
     bail!("{last:?}")
 }
 
-/// What a session must get back: in MariaDB also its number, because the usual way closes it.
+/// What a session in MariaDB must get back: also its number, because the usual way closes it.
 async fn state<L: Library>(pool: &L) -> Result<Option<String>> {
-    let query = match is_mysql() {
-        true => {
-            "select concat_ws(' ', connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout)"
-        }
-        false => {
-            "select concat(current_setting('synchronous_commit'), current_setting('transaction_read_only'))"
-        }
-    };
+    let query =
+        "select concat_ws(' ', connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout)";
     let mut session = Box::new(pool.begin("BEGIN").await?);
     let state = session.query(query).await?;
     session.end("ROLLBACK").await?;
@@ -48,16 +42,23 @@ async fn state<L: Library>(pool: &L) -> Result<Option<String>> {
 pub(crate) async fn votes_are_carried_unless_there_is_a_part<L: Library>() -> Result<()> {
     let shop = Shop::<L>::open().await?;
     let add = async |tx: &Tx<'_>| shop.add(tx, 1).await;
-    let is_fast = |it: &TransactionDescription| it.carried || it.not_carried.contains("in MySQL");
     let mut commits = 0;
-    // On a busy machine, an adapter may take a branch over.
-    loop {
-        let before = state(&shop.pools[0]).await?;
-        commits += commit_until(&shop.triumvir, add, is_fast).await?;
-        if state(&shop.pools[0]).await? == before {
-            break;
+    if is_mysql() {
+        let is_fast =
+            |it: &TransactionDescription| it.carried || it.not_carried.contains("in MySQL");
+        // On a busy machine, an adapter may take a branch over.
+        loop {
+            let before = state(&shop.pools[0]).await?;
+            commits += commit_until(&shop.triumvir, add, is_fast).await?;
+            if state(&shop.pools[0]).await? == before {
+                break;
+            }
+            anyhow::ensure!(commits < 300, "the session has changed from {before:?}");
         }
-        anyhow::ensure!(commits < 300, "the session has changed from {before:?}");
+    } else {
+        let says_why =
+            |it: &TransactionDescription| !it.carried && it.not_carried.contains("only in MariaDB");
+        commits += commit_until(&shop.triumvir, add, says_why).await?;
     }
     let with_part = async |tx: &Tx<'_>| {
         shop.add(tx, 1).await?;
@@ -67,20 +68,6 @@ pub(crate) async fn votes_are_carried_unless_there_is_a_part<L: Library>() -> Re
         !it.carried && it.not_carried.contains("has a part")
     })
     .await?;
-    assert_eq!(shop.counters().await?, [commits; 2]);
-    Ok(())
-}
-
-#[tokio::test]
-async fn work_that_changes_its_role_commits_without_a_marker() -> Result<()> {
-    let shop = Shop::<sqlx::PgPool>::open().await?;
-    let narrow = async |tx: &Tx<'_>| {
-        shop.add(tx, 1).await?;
-        sqlx::PgPool::send(tx, &shop.stock, "set local role narrow").await
-    };
-    let says_why =
-        |it: &TransactionDescription| !it.carried && it.not_carried.contains("triumvir_vote");
-    let commits = commit_until(&shop.triumvir, narrow, says_why).await?;
     assert_eq!(shop.counters().await?, [commits; 2]);
     Ok(())
 }
