@@ -1,7 +1,7 @@
 //! PostgreSQL, MariaDB and MySQL as participants, on real servers.
 
 mod applications;
-pub(crate) mod carried;
+mod carried;
 mod check;
 pub(crate) mod copies;
 mod costs;

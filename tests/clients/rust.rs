@@ -28,10 +28,7 @@ fn cargo(subcommand: &str, arguments: &[&str]) -> anyhow::Result<Command> {
         ])
         .args(arguments);
     if subcommand == "test" && std::env::var_os("WITHHOLD_OFFERS").is_some() {
-        cargo.args([
-            "--skip=votes_are_carried",
-            "--skip=work_that_changes_its_role",
-        ]);
+        cargo.arg("--skip=votes_are_carried");
     }
     Ok(cargo)
 }

@@ -2,7 +2,7 @@
 
 mod application;
 mod conditions;
-pub(crate) mod rig;
+mod rig;
 
 use std::time::Duration;
 
@@ -11,59 +11,15 @@ use triumvir_client::{CommitError, Outcome, State, prepared};
 use triumvir_tests::{FIRST, Left, PARTICIPANTS, Setup, replicas, wait};
 
 use self::application::{Application, STEPS, Step};
-use self::rig::{Kind, Rig};
-
-macro_rules! in_each_pair {
-    ($($test:ident)*) => {$(
-        mod $test {
-            use super::Kind::{Mariadb, Postgres};
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn in_postgres() -> anyhow::Result<()> {
-                super::$test([Postgres, Postgres]).await
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn in_mariadb() -> anyhow::Result<()> {
-                super::unless_mysql([Mariadb, Mariadb], super::$test).await
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn in_both() -> anyhow::Result<()> {
-                super::unless_mysql([Postgres, Mariadb], super::$test).await
-            }
-        }
-    )*};
-}
-
-in_each_pair! {
-    an_application_may_stop_at_each_step
-    the_last_replica_finishes_what_all_have_voted_on
-    a_new_holder_finishes_what_has_no_row
-    a_restored_cluster_contradicts_no_commit
-    a_hold_and_a_rival_see_no_half
-}
-
-/// With MySQL, it checks only that there is no offer.
-async fn unless_mysql(
-    kinds: [Kind; 2],
-    test: impl AsyncFn([Kind; 2]) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    match triumvir_testkit::is_mysql() {
-        true => {
-            Rig::open(kinds, Setup::new())
-                .await?
-                .wait_no_offer(1, "MySQL")
-                .await
-        }
-        false => test(kinds).await,
-    }
-}
+use self::rig::Rig;
 
 /// Proves: whether the application dies or hangs, no row stays locked, and the transaction commits once it has its record.
 /// An application that wakes up changes nothing. Each commit gets its row in the journal.
-async fn an_application_may_stop_at_each_step(kinds: [Kind; 2]) -> anyhow::Result<()> {
-    let mut rig = Rig::open(kinds, Setup::new()).await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn an_application_may_stop_at_each_step() -> anyhow::Result<()> {
+    let Some(mut rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
     for (step, hangs) in STEPS
         .into_iter()
         .flat_map(|step| [(step, false), (step, true)])
@@ -110,16 +66,13 @@ async fn an_application_may_stop_at_each_step(kinds: [Kind; 2]) -> anyhow::Resul
 
 /// Proves: without a majority, the participants finish among themselves, and keep what the application has accepted. It
 /// can accept nothing after they have aborted, and the cluster agrees when it is back.
-async fn the_last_replica_finishes_what_all_have_voted_on(kinds: [Kind; 2]) -> anyhow::Result<()> {
-    let mut rig = Rig::open(kinds, Setup::production()).await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_replica_finishes_what_all_have_voted_on() -> anyhow::Result<()> {
+    let Some(mut rig) = Rig::open(Setup::production()).await? else {
+        return Ok(());
+    };
     let all = replicas();
-    for step in [
-        Step::OneVote,
-        Step::Votes,
-        Step::Record,
-        Step::Acceptance,
-        Step::OneCommit,
-    ] {
+    for step in [Step::OneVote, Step::Votes, Step::Record, Step::OneCommit] {
         let mut application = Application::at(&rig, step.min(Step::Record)).await?;
         // Usually, the leader has not asked the adapters yet.
         all.iter()
@@ -156,8 +109,11 @@ async fn the_last_replica_finishes_what_all_have_voted_on(kinds: [Kind; 2]) -> a
 }
 
 /// Proves: a journal that lacks the row of an open record is not taken for an old copy, if that vote was carried.
-async fn a_new_holder_finishes_what_has_no_row(kinds: [Kind; 2]) -> anyhow::Result<()> {
-    let mut rig = Rig::open(kinds, Setup::production()).await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_holder_finishes_what_has_no_row() -> anyhow::Result<()> {
+    let Some(mut rig) = Rig::open(Setup::production()).await? else {
+        return Ok(());
+    };
     let earlier = Application::at(&rig, Step::Commits).await?;
     rig.system.wait_state(earlier.txn, State::Ended).await?;
     let application = Application::at(&rig, Step::Record).await?;
@@ -172,12 +128,12 @@ async fn a_new_holder_finishes_what_has_no_row(kinds: [Kind; 2]) -> anyhow::Resu
 
 /// Proves: a commit in one database is finished in the other, although the cluster that had its record is lost, and no
 /// journal has a row. The restore can be closed, and applications can carry their votes again.
-async fn a_restored_cluster_contradicts_no_commit(kinds: [Kind; 2]) -> anyhow::Result<()> {
-    let mut rig = Rig::open(
-        kinds,
-        Setup::production().without_encryption().default_name(),
-    )
-    .await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_contradicts_no_commit() -> anyhow::Result<()> {
+    let Some(mut rig) = Rig::open(Setup::production().without_encryption().default_name()).await?
+    else {
+        return Ok(());
+    };
     let mut application = Application::at(&rig, Step::Record).await?;
     replicas()
         .iter()
@@ -203,8 +159,11 @@ async fn a_restored_cluster_contradicts_no_commit(kinds: [Kind; 2]) -> anyhow::R
 
 /// Proves: a hold begins only when both databases show an earlier commit, and no later one gets its record meanwhile.
 /// Another request under the same id neither commits nor rolls back one of the branches alone.
-async fn a_hold_and_a_rival_see_no_half(kinds: [Kind; 2]) -> anyhow::Result<()> {
-    let rig = Rig::open(kinds, Setup::new()).await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_and_a_rival_see_no_half() -> anyhow::Result<()> {
+    let Some(rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
     let (client, long) = (&rig.system.client, Duration::from_secs(60));
     let earlier = Application::at(&rig, Step::OneCommit).await?;
     let hold = client.hold(PARTICIPANTS, long).await?;

@@ -147,11 +147,10 @@ impl<'a> Application<'a> {
         }
         for one in &work.branches {
             let statements = match one.carried.as_ref().filter(|_| !work.voters.is_empty()) {
-                Some(offer) if one.disconnect => offer.vote.clone(),
-                Some(offer) => [&one.last[..one.last.len() - 1], &offer.vote].concat(),
-                None => one.last.clone(),
+                Some(offer) => &offer.vote,
+                None => &one.last,
             };
-            self.run(&one.name, &work.fill(&statements)).await?;
+            self.run(&one.name, &work.fill(statements)).await?;
         }
         self.go_on().await.map(|()| values)
     }
@@ -179,10 +178,6 @@ impl<'a> Application<'a> {
                 != Applied::Applied
         {
             return Ok(());
-        }
-        if let Some((name, offer)) = work.offers().find(|(_, offer)| !offer.accept.is_empty()) {
-            self.run(name, &work.fill(std::slice::from_ref(&offer.accept)))
-                .await?;
         }
         let commits = work
             .offers()

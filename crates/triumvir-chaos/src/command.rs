@@ -128,7 +128,7 @@ pub struct RunArgs {
         conflicts_with = "local"
     )]
     pub(crate) outbox_url: Option<String>,
-    /// With --local: half of the clients work on their own connections to the databases, and carry the votes
+    /// With --local: half of the clients work on their own connections to the databases in MariaDB, and carry the votes
     #[arg(long, requires = "local")]
     pub(crate) carry: bool,
     /// Make no faults: only run transactions and judge them
@@ -161,9 +161,8 @@ pub struct RunArgs {
 impl RunArgs {
     /// The URLs of the databases whose votes applications are to carry.
     pub(crate) fn carrying(&self) -> BTreeMap<String, String> {
-        let is_database = |url: &str| url.starts_with("postgres") || url.starts_with("mysql:");
         let all = self.participant.iter();
-        all.filter(|(_, url)| self.carry && is_database(url))
+        all.filter(|(_, url)| self.carry && url.starts_with("mysql:"))
             .cloned()
             .collect()
     }

@@ -124,8 +124,10 @@ fn check(args: &RunArgs) -> Result<(), Failure> {
         ));
     }
     if args.carry && args.carrying().len() < 2 {
-        let message = "--carry needs two databases";
-        return Err(Failure::usage(message).next("name each with --participant NAME=URL"));
+        let message = "--carry needs two databases in MariaDB";
+        return Err(
+            Failure::usage(message).next("name each with --participant NAME=mysql://HOST/DATABASE")
+        );
     }
     if args.local {
         return Ok(());

@@ -7,7 +7,6 @@ use triumvir_adapter::database::Frame;
 
 use crate::PostgresConfig;
 use crate::branches::Branches;
-use crate::carried::Offered;
 use crate::connect::name_lock::NameLock;
 use crate::finish::finishers::Finishers;
 use crate::name::Names;
@@ -26,7 +25,6 @@ pub struct PostgresAdapter {
     pub(crate) looks: mpsc::Sender<Look>,
     pub(crate) finishers: Finishers,
     pub(crate) runners: Runners,
-    pub(crate) offered: Offered,
     /// Since when no other cluster has used this participant's name. `None` before the first round.
     pub(crate) alone: Mutex<Option<Alone>>,
     /// The latest commit when the last note against restores was written. Locked while one is written.

@@ -16,7 +16,6 @@
 
 mod adapter;
 mod branches;
-mod carried;
 mod config;
 mod connect;
 mod directory;

@@ -8,8 +8,8 @@ use triumvir_adapter::database::{self, Frame};
 use triumvir_adapter::{Cluster, Operators};
 use triumvir_client::BuildError;
 use triumvir_participant::{
-    BranchId, Carrier, DataFolder, Finding, JournalReader, ParticipantKind, Payload, Prepared,
-    Recovered, Refusal, Registered, Resource, ResourceError, TxnId, Unfinished, Write,
+    BranchId, DataFolder, Finding, JournalReader, ParticipantKind, Payload, Prepared, Recovered,
+    Refusal, Registered, Resource, ResourceError, TxnId, Unfinished, Write,
 };
 use triumvir_protocol::Decision;
 use triumvir_transport::CredentialsError;
@@ -18,7 +18,6 @@ use triumvir_wire::v1::prepared_work_server::PreparedWorkServer;
 
 use crate::adapter::PostgresAdapter;
 use crate::branches::Branches;
-use crate::carried::Offered;
 use crate::connect::connection::explain;
 use crate::connect::name_lock::{Facts, NameLock, Problem};
 use crate::connect::servers::Servers;
@@ -142,7 +141,6 @@ impl Postgres {
             looks,
             finishers: Finishers::new(frame.health(), config.connections),
             runners: Runners::new(config.connections),
-            offered: Offered::default(),
             alone: Mutex::default(),
             noted: tokio::sync::Mutex::default(),
             frame,
@@ -256,10 +254,6 @@ impl Resource for Postgres {
 
     fn holds_journal(&self) -> bool {
         self.adapter.frame.journal.has_tables()
-    }
-
-    fn carrier(&self) -> Option<Arc<dyn Carrier>> {
-        self.holds_journal().then(|| self.adapter.clone() as _)
     }
 
     async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {

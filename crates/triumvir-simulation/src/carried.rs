@@ -20,11 +20,9 @@ use crate::judge::{Content, Judge};
 
 /// Breaks rule 8 of carried votes: the application commits although it has no answer about the record.
 const SKIP_RECORD: &str = "skip_record";
-/// Breaks rule 10: it commits in PostgreSQL without an acceptance.
-const SKIP_ACCEPTANCE: &str = "skip_acceptance";
 
 /// The switches of the simulated applications.
-pub(crate) const RULES: [&str; 2] = [SKIP_RECORD, SKIP_ACCEPTANCE];
+pub(crate) const RULES: [&str; 1] = [SKIP_RECORD];
 
 /// For so long, an application waits for the record.
 const RECORD_MAX: Duration = Duration::from_secs(1);
@@ -195,45 +193,29 @@ impl Attempt<'_> {
 
     /// Prepares the branch `at`. Returns whether the vote is proved, or `None` after an error.
     async fn vote(&self, at: usize, session: &Session) -> Result<Option<bool>, Died> {
-        let (database, offer) = &self.branches[at];
-        self.falter_on(session, false).await?;
-        // The role may lack the right to insert.
-        let has_marker = match database.is_postgres() && self.chance(0.03) {
-            true => Ok(false),
-            false => session.mark().await,
-        };
-        if has_marker.is_err() || has_marker == Ok(false) && !database.is_postgres() {
+        let (_, offer) = &self.branches[at];
+        self.falter_on(session).await?;
+        if session.mark().await != Ok(true) {
             return Ok(None);
         }
-        self.falter_on(session, false).await?;
+        self.falter_on(session).await?;
         // The offer may be that of a former holder.
         let see_lock = offer.vote.last().filter(|_| !self.chance(0.03));
         let voters = Voters::parse(&self.voters()).expect("the replicas have made the digits");
         let has_lock = session.prepare(voters, see_lock.cloned().unwrap_or_default());
-        let has_lock = has_lock.await.ok();
-        Ok(has_lock.map(|has_lock| has_lock && has_marker == Ok(true)))
+        Ok(has_lock.await.ok())
     }
 
-    /// Accepts and commits. Returns whether all commits have succeeded.
+    /// Returns whether all commits have succeeded.
     async fn commit(&self, sessions: &[Session]) -> Result<bool, Died> {
-        let mut offers = self.branches.iter();
-        let accepting = offers.position(|(_, offer)| !offer.accept.is_empty());
-        match accepting.filter(|_| !self.all.breaks(SKIP_ACCEPTANCE)) {
-            Some(at) => {
-                self.falter_on(&sessions[at], true).await?;
-                if sessions[at].accept().await.is_err() {
-                    return Ok(false);
-                }
-            }
-            None => self.falter(true).await?,
-        }
+        self.falter(true).await?;
         let commits = sessions.iter().map(|session| self.commit_on(session));
         let commits = try_join_all(commits).await?;
         Ok(commits.into_iter().all(|has_succeeded| has_succeeded))
     }
 
     async fn commit_on(&self, session: &Session) -> Result<bool, Died> {
-        self.falter_on(session, false).await?;
+        self.falter_on(session).await?;
         let takes = match self.chance(self.bad_luck) {
             true => self.a_while(),
             false => Duration::ZERO,
@@ -316,8 +298,8 @@ impl Attempt<'_> {
     }
 
     /// The same before a statement on `session`. That may also arrive late, or its answer may.
-    async fn falter_on(&self, session: &Session, is_recorded: bool) -> Result<(), Died> {
-        self.falter(is_recorded).await?;
+    async fn falter_on(&self, session: &Session) -> Result<(), Died> {
+        self.falter(false).await?;
         if self.chance(self.bad_luck / 4.0) {
             session.delay_statement(2 * self.a_while());
         } else if self.chance(self.bad_luck / 4.0) {

@@ -153,9 +153,7 @@ fn the_rules_of_the_outbox_are_needed() {
 fn carried_votes_meet_every_kind_of_takeover() {
     let mut missing = vec![
         "committed by the application",
-        "claims",
         "ends of sessions",
-        "found accepted",
         "found committed",
         "found nothing",
         "discarded",
@@ -178,9 +176,7 @@ fn carried_votes_meet_every_kind_of_takeover() {
 fn the_rules_of_carried_votes_are_needed() {
     for (rule, first) in [
         ("skip_record", 18),
-        ("skip_acceptance", 25),
         ("spare_session", 60),
-        ("skip_claim", 25),
         ("skip_tombstone", 81),
     ] {
         let is_noticed = |seed: &u64| {

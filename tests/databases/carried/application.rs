@@ -4,10 +4,12 @@ use anyhow::ensure;
 use triumvir_client::{
     Applied, Branch, Client, CommitError, Committed, Transaction, TxnId, draw_txn, prepared,
 };
+use triumvir_mariadb::Console;
 use triumvir_tests::{PARTICIPANTS, wait};
 use triumvir_wire::v1::{CarriedStatements, CarriedVotes};
 
-use super::rig::{Kind, Rig, Session};
+use super::rig::Rig;
+use crate::databases::mariadb::depot;
 
 /// Each is named after what is done when it has succeeded.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -15,16 +17,14 @@ pub(super) enum Step {
     OneVote,
     Votes,
     Record,
-    Acceptance,
     OneCommit,
     Commits,
 }
 
-pub(super) const STEPS: [Step; 6] = [
+pub(super) const STEPS: [Step; 5] = [
     Step::OneVote,
     Step::Votes,
     Step::Record,
-    Step::Acceptance,
     Step::OneCommit,
     Step::Commits,
 ];
@@ -32,7 +32,7 @@ pub(super) const STEPS: [Step; 6] = [
 pub(super) struct Application {
     pub(super) txn: TxnId,
     client: Client,
-    pub(super) sessions: Vec<Session>,
+    pub(super) sessions: Vec<Console>,
     offers: Vec<CarriedStatements>,
     /// The last step that has succeeded.
     pub(super) done: Option<Step>,
@@ -43,13 +43,10 @@ impl Application {
     pub(super) async fn begin(rig: &Rig, offers: Vec<CarriedStatements>) -> anyhow::Result<Self> {
         let (txn, mut sessions) = (draw_txn(), Vec::new());
         for (at, url) in rig.urls.iter().enumerate() {
-            let first = match rig.kinds[at] {
-                Kind::Postgres => "BEGIN".to_owned(),
-                Kind::Mariadb => Branch::mysql(PARTICIPANTS[at], txn).first.join("; "),
-            };
-            let mut session = Session::open(url).await?;
+            let first = Branch::mysql(PARTICIPANTS[at], txn).first.join("; ");
+            let mut session = depot::session(url).await?;
             session
-                .run(&format!("{first}; insert into done values ('{txn}')"))
+                .rows(&format!("{first}; insert into done values ('{txn}')"))
                 .await?;
             sessions.push(session);
         }
@@ -88,13 +85,13 @@ impl Application {
         &mut self,
         at: usize,
         group: fn(&CarriedStatements) -> String,
-    ) -> anyhow::Result<String> {
+    ) -> anyhow::Result<()> {
         let statements = group(&self.offers[at]).replace("{txn}", &self.txn.to_string());
         let statements = statements.replace("{voters}", &self.voters());
-        self.sessions[at].run(&statements).await
+        Ok(self.sessions[at].rows(&statements).await.map(drop)?)
     }
 
-    pub(super) async fn vote(&mut self, at: usize) -> anyhow::Result<String> {
+    pub(super) async fn vote(&mut self, at: usize) -> anyhow::Result<()> {
         self.send(at, |offer| offer.vote.join("; ")).await
     }
 
@@ -105,27 +102,19 @@ impl Application {
             .into_iter()
             .filter(|step| Some(*step) > done && *step <= last)
         {
-            let accepting = self
-                .offers
-                .iter()
-                .position(|offer| !offer.accept.is_empty());
-            match (step, accepting) {
-                (Step::OneVote, _) => self.vote(0).await?,
-                (Step::Votes, _) => self.vote(1).await?,
-                (Step::Record, _) => {
+            match step {
+                Step::OneVote => self.vote(0).await?,
+                Step::Votes => self.vote(1).await?,
+                Step::Record => {
                     let recorded = self
                         .client
                         .record_votes(self.request(true), (self.txn, self.txn))
                         .await;
                     ensure!(recorded == Applied::Applied, "{recorded:?}");
-                    String::new()
                 }
-                (Step::Acceptance, Some(at)) => self.send(at, |offer| offer.accept.clone()).await?,
-                (Step::Acceptance, None) => String::new(),
-                // The database that has not accepted is the harder case.
-                (Step::OneCommit, _) => self.send(1, |offer| offer.commit.join("; ")).await?,
-                (Step::Commits, _) => self.send(0, |offer| offer.commit.join("; ")).await?,
-            };
+                Step::OneCommit => self.send(1, |offer| offer.commit.join("; ")).await?,
+                Step::Commits => self.send(0, |offer| offer.commit.join("; ")).await?,
+            }
             self.done = Some(step);
         }
         Ok(())
@@ -133,13 +122,7 @@ impl Application {
 
     /// Whether the commit is chosen because of its own statements.
     pub(super) fn has_accepted(&self) -> bool {
-        let has_row = self.offers.iter().any(|offer| !offer.accept.is_empty());
-        self.done
-            >= Some(if has_row {
-                Step::Acceptance
-            } else {
-                Step::OneCommit
-            })
+        self.done >= Some(Step::OneCommit)
     }
 
     pub(super) fn request(&self, proved: bool) -> Transaction {

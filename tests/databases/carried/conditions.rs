@@ -1,38 +1,27 @@
 //! Where votes cannot be carried, or not proved, and what operators can do to such work.
 
-use anyhow::{Context as _, ensure};
-use nix::unistd::geteuid;
-use tokio::net::TcpStream;
-use tokio::process::Command;
+use anyhow::ensure;
 use triumvir_client::{Code, CommitError, State, draw_txn, prepared};
-use triumvir_testkit::{PortLease, Process, ProcessGroup};
-use triumvir_tests::{PARTICIPANTS, Setup, replicas, wait};
+use triumvir_testkit::Postgres;
+use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, wait};
 use triumvir_wire::v1::CarriedVotes;
 
 use super::application::{Application, Step};
-use super::rig::Kind::{Mariadb, Postgres};
-use super::rig::{Kind, Rig, Session};
-use super::unless_mysql;
+use super::rig::Rig;
 
 #[track_caller]
-fn assert_unproved(vote: anyhow::Result<String>) {
+fn assert_unproved(vote: anyhow::Result<()>) {
     let text = format!("{:#}", vote.expect_err("the vote is proved"));
-    assert!(
-        text.contains("has no lock in this database") || text.contains("sql_warnings"),
-        "{text}"
-    );
+    assert!(text.contains("sql_warnings"), "{text}");
 }
 
 /// Proves: work in a copy of a database does not commit, although the copy has all its tables. A drained database proves
 /// no vote and refuses the transaction, also for an application with an earlier offer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clone_and_a_drained_database_prove_no_vote() -> anyhow::Result<()> {
-    clone_and_drain([Postgres, Postgres]).await?;
-    unless_mysql([Postgres, Mariadb], clone_and_drain).await
-}
-
-async fn clone_and_drain(kinds: [Kind; 2]) -> anyhow::Result<()> {
-    let mut rig = Rig::open(kinds, Setup::new()).await?;
+    let Some(mut rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
     let offers = rig.wait_offers().await?;
     rig.system
         .run_ok(&["participant", "drain", "stock"])
@@ -52,16 +41,9 @@ async fn clone_and_drain(kinds: [Kind; 2]) -> anyhow::Result<()> {
         .await?;
 
     let offers = rig.wait_offers().await?;
-    rig.sql(1, "create database clone").await?;
-    if let (Postgres, Some(server)) = (kinds[1], &rig.postgres) {
-        let copy = "create table done (txn text); create table triumvir_vote (name text, txn uuid, phase int, refused bool); \
-            grant insert on done, triumvir_vote to app";
-        server.psql("clone", &[copy]).await?;
-    } else {
-        let copy = "create table clone.done like done; create table clone.triumvir_branch like triumvir_branch; \
-            grant insert on clone.* to app";
-        rig.sql(1, copy).await?;
-    }
+    let copy = "create database clone; create table clone.done like done; create table clone.triumvir_branch like triumvir_branch; \
+        grant insert on clone.* to app";
+    rig.sql(1, copy).await?;
     rig.urls[1] = rig.urls[1].replace("/stock", "/clone");
     let mut astray = Application::begin(&rig, offers).await?;
     astray.vote(0).await?;
@@ -76,52 +58,14 @@ async fn clone_and_drain(kinds: [Kind; 2]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: a role without the right to insert markers is told so, and its work commits with the adapters' votes. `describe`
-/// says why. A transaction pooler changes nothing for a role that has the right.
+/// Proves: work whose votes are not proved commits with those of the adapters, and `describe` says why.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pooler_is_enough_and_a_missing_right_only_costs_time() -> anyhow::Result<()> {
-    let mut rig = Rig::open([Postgres, Postgres], Setup::new()).await?;
-    let port = rig.postgres.as_ref().context("no server")?.address().port();
-    let (folder, group, lease) = (
-        tempfile::tempdir()?,
-        ProcessGroup::new()?,
-        PortLease::take()?,
-    );
-    let (file, address) = (folder.path().join("pooler.ini"), lease.address());
-    let settings = format!(
-        "[databases]\n* = host=127.0.0.1 port={port} user=app\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
-         unix_socket_dir =\nauth_type = any\npool_mode = transaction\nserver_round_robin = 1\nmin_pool_size = 4\n\
-         ignore_startup_parameters = options\n",
-        address.port()
-    );
-    std::fs::write(&file, settings)?;
-    let mut pooler = Command::new("/usr/sbin/pgbouncer");
-    pooler
-        .args(
-            ["--user", "nobody"]
-                .into_iter()
-                .filter(|_| geteuid().is_root()),
-        )
-        .arg(&file);
-    let _pooler = Process::spawn(&mut pooler, &group, &folder.path().join("log"))?;
-    wait("PgBouncer", async || Ok(TcpStream::connect(address).await)).await?;
-    rig.urls = PARTICIPANTS.map(|name| format!("postgres://app@{address}/{name}"));
-    let pooled = Application::at(&rig, Step::Commits).await?;
-    ensure!(rig.wait_end(pooled.txn).await?);
-
-    let check = rig.wait_offers().await?.remove(1).check;
-    let mut session = Session::open(&rig.urls[1]).await?;
-    ensure!(session.run(&check).await?.is_empty());
-    rig.sql(1, "revoke insert on triumvir_vote from app")
-        .await?;
-    ensure!(session.run(&check).await? == "the role app may not insert into triumvir_vote");
+async fn the_adapters_vote_on_an_unproved_request() -> anyhow::Result<()> {
+    let Some(rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
     let attempt = async || {
-        let mut application = Application::begin(&rig, rig.wait_offers().await?).await?;
-        application.vote(0).await?;
-        ensure!(application.vote(1).await.is_err());
-        application
-            .send(1, |offer| offer.vote_unproved.join("; "))
-            .await?;
+        let mut application = Application::at(&rig, Step::Votes).await?;
         let ended = application.hand_over(false).await;
         ensure!(
             rig.wait_end(application.txn).await? == ended.is_ok(),
@@ -135,47 +79,70 @@ async fn a_pooler_is_enough_and_a_missing_right_only_costs_time() -> anyhow::Res
     Ok(())
 }
 
+/// Proves: PostgreSQL has no offer, and a request that claims its vote is refused, because nobody would confirm that commit.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_vote_of_postgres_is_not_carried() -> anyhow::Result<()> {
+    let (server, name) = (Postgres::start(&[]).await?, PARTICIPANTS[0]);
+    let setup = Setup::new().database(name, server.url("postgres"));
+    let system = System::start_with(setup.hosted(&[name])).await?;
+    let says_why = async || {
+        let begun = system.client.begin(vec![name.to_owned()]).await;
+        let is_said = begun
+            .as_ref()
+            .is_ok_and(|all| all.participants[0].not_carried.contains("only in MariaDB"));
+        Ok(is_said.then_some(()).ok_or(begun))
+    };
+    wait("the reason", says_why).await?;
+    for voters in ["001", "002"] {
+        let votes = CarriedVotes {
+            voters: voters.to_owned(),
+            proved: true,
+        };
+        let request = system
+            .client
+            .transaction()
+            .fresh_id(draw_txn())
+            .at(name, prepared());
+        let ended = request.votes(Some(votes), String::new()).commit().await;
+        ensure!(
+            matches!(&ended, Err(CommitError::Refused(it)) if it.code == Code::Malformed),
+            "{ended:?}"
+        );
+    }
+    Ok(())
+}
+
 /// Proves: once commits wait for a replica of the database, there is no offer, and an earlier one proves no vote.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_synchronous_standby_ends_the_offer() -> anyhow::Result<()> {
-    unless_mysql([Postgres, Mariadb], async |kinds| {
-        let rig = Rig::open(kinds, Setup::new()).await?;
-        let mut application = Application::begin(&rig, rig.wait_offers().await?).await?;
-        let semi_sync =
-            "set global rpl_semi_sync_master_timeout = 1, global rpl_semi_sync_master_enabled = 1";
-        rig.sql(1, semi_sync).await?;
-        rig.wait_no_offer(1, "semi-synchronous").await?;
-        assert_unproved(application.vote(1).await);
-        rig.sql(0, "alter system set synchronous_standby_names = 'absent'")
-            .await?;
-        rig.sql(0, "select pg_reload_conf()").await?;
-        let is_heard = async || {
-            let names = rig.sql(0, "show synchronous_standby_names").await?;
-            Ok((names == "absent").then_some(()).ok_or(names))
-        };
-        wait("the new setting", is_heard).await?;
-        let refused = format!(
-            "{:#}",
-            application.vote(0).await.expect_err("the marker is in")
-        );
-        ensure!(refused.contains("not-null"), "{refused}");
-        Ok(())
-    })
-    .await
+async fn a_semi_synchronous_replica_ends_the_offer() -> anyhow::Result<()> {
+    let Some(rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
+    let mut application = Application::begin(&rig, rig.wait_offers().await?).await?;
+    let semi_sync =
+        "set global rpl_semi_sync_master_timeout = 1, global rpl_semi_sync_master_enabled = 1";
+    rig.sql(1, semi_sync).await?;
+    rig.wait_no_offer(1, "semi-synchronous").await?;
+    assert_unproved(application.vote(1).await);
+    Ok(())
 }
 
 /// Proves: work that is rolled back by hand after its record is reported as a heuristic outcome, and its transaction ends.
 /// A request with voters that are not its participants is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_work_is_reported_and_wrong_voters_are_refused() -> anyhow::Result<()> {
-    let mut rig = Rig::open([Postgres, Postgres], Setup::new()).await?;
+    let Some(mut rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
     let mut application = loop {
         let mut application = Application::at(&rig, Step::Record).await?;
         replicas()
             .iter()
             .try_for_each(|one| rig.system.cluster.pause(one))?;
         let undone = application
-            .send(1, |offer| offer.commit[0].replace("COMMIT", "ROLLBACK"))
+            .send(1, |offer| {
+                offer.commit.join("; ").replace("XA COMMIT", "XA ROLLBACK")
+            })
             .await;
         replicas()
             .iter()

@@ -4,31 +4,25 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use triumvir_testkit::{Mariadb, Postgres};
+use triumvir_testkit::Mariadb;
 use triumvir_tests::{run, run_for};
 
-/// Runs the command with two databases in PostgreSQL, and one in MariaDB. The verdict must be good.
+/// Runs the command with three databases in MariaDB. The verdict must be good.
 async fn judged(settings: &str) -> anyhow::Result<()> {
-    let (postgres, mariadb) = (Postgres::start(&[]).await?, Mariadb::start(&[]).await?);
-    postgres
-        .psql(
-            "postgres",
-            &["create database ledger", "create database sales"],
-        )
-        .await?;
-    let table = "create table depot.triumvir_chaos \
-        (id varchar(100) character set ascii collate ascii_bin primary key, number bigint, list text)";
-    mariadb
-        .sql(&format!("create database depot; {table}"))
-        .await?;
-    let folder = tempfile::tempdir()?;
-    let line = format!(
-        "chaos --local --carry --participant ledger={} --participant sales={} --participant depot={} --folder {} {settings}",
-        postgres.url("ledger"),
-        postgres.url("sales"),
-        mariadb.url_as("root", "depot"),
+    let (server, folder) = (Mariadb::start(&[]).await?, tempfile::tempdir()?);
+    let mut line = format!(
+        "chaos --local --carry --folder {} {settings}",
         folder.path().join("chaos").display()
     );
+    for name in ["depot", "ledger", "sales"] {
+        let columns = "id varchar(100) character set ascii collate ascii_bin primary key, number bigint, list text";
+        server
+            .sql(&format!(
+                "create database {name}; create table {name}.triumvir_chaos ({columns})"
+            ))
+            .await?;
+        line += &format!(" --participant {name}={}", server.url_as("root", name));
+    }
     let output = run_for(
         Duration::from_secs(900),
         &line.split(' ').collect::<Vec<_>>(),
@@ -42,9 +36,7 @@ async fn judged(settings: &str) -> anyhow::Result<()> {
         carried.is_some_and(|check| check["examined"].as_u64() > Some(0)),
         "{verdict}"
     );
-    let prepared = ["select count(*) from pg_prepared_xacts"];
-    ensure!(postgres.psql("postgres", &prepared).await? == "0");
-    ensure!(mariadb.sql("xa recover").await?.is_empty());
+    ensure!(server.sql("xa recover").await?.is_empty());
     Ok(())
 }
 

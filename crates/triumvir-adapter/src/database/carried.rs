@@ -1,4 +1,4 @@
-//! What all databases do with the work of applications that carry their votes. See docs/internals/carried-votes.md.
+//! What a database does with the work of applications that carry their votes. See docs/internals/carried-votes.md.
 
 use triumvir_participant::{JournalledBranch, ResourceError, TxnId};
 use triumvir_protocol::Voters;

@@ -191,7 +191,7 @@ impl Table {
         steps.iter().map(value).collect()
     }
 
-    /// Does what [`Self::part`] asks for, on an application's connection. No key needs quoting.
+    /// Does what [`Self::part`] asks for, on an application's connection to MariaDB. No key needs quoting.
     pub(super) async fn work(
         &self,
         session: &mut Session,
@@ -199,12 +199,11 @@ impl Table {
         txn: TxnId,
         steps: &[&Step],
     ) -> Result<Vec<Option<Value>>, String> {
-        let begin = match self.dialect {
-            Dialect::Postgres => "BEGIN; SET LOCAL lock_timeout = 500",
-            Dialect::Mariadb => "SET innodb_lock_wait_timeout = 1",
-        };
         session
-            .run(&format!("{begin}; {}", first.join("; ")))
+            .run(&format!(
+                "SET innodb_lock_wait_timeout = 1; {}",
+                first.join("; ")
+            ))
             .await?;
         let (table, mut values) = (self.name(), Vec::new());
         for step in steps {

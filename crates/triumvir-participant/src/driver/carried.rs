@@ -192,7 +192,7 @@ impl Driver {
             known.lost = known.lost.min(notice.lost);
         }
         let mut over = known.clone();
-        // Without its claim, an application could still accept for a branch that has promised otherwise.
+        // A marker or a tombstone stays for as long as its branch is open.
         let old = self.participant.branches().range(..=over.horizon.0);
         over.open
             .extend(old.filter(|(_, own)| own.is_live()).map(|(txn, _)| *txn));

@@ -79,8 +79,6 @@ pub struct Facts {
     holder_since: String,
     /// Whether the participant's journal is in this database.
     pub(crate) has_journal: bool,
-    /// The schema of that journal.
-    pub(crate) journal_schema: String,
     /// Whether the server allows prepared transactions. Only a restart changes that.
     pub(crate) can_prepare: bool,
     /// The server's system identifier. A server that was created again, for example to load a
@@ -286,7 +284,7 @@ impl NameLock {
         let holder_since = since.await?;
         let (log, from) = if has_journal { (NO_LOG, "") } else { LOG };
         let query = format!(
-            "{FACTS}, {}, {}, {log}, current_setting('max_prepared_transactions'), current_schema()::text {from}",
+            "{FACTS}, {}, {}, {log}, current_setting('max_prepared_transactions') {from}",
             NO_FSYNC.when, ASYNCHRONOUS.when
         );
         let row = connection.run(client.query_one(&query, &[])).await?;
@@ -318,7 +316,6 @@ impl NameLock {
             holder: connection.pid,
             holder_since,
             has_journal,
-            journal_schema: text(13),
             can_prepare: text(12) != "0",
             system,
             timeline,

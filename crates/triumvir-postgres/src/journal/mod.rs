@@ -3,7 +3,7 @@
 pub(crate) mod lacks;
 mod look;
 mod prepared;
-pub(crate) mod tables;
+mod tables;
 
 use std::time::Duration;
 

@@ -7,7 +7,6 @@ use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, accepts, to_sql_checke
 use tokio_postgres::{Row, Statement};
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Header, Prune, StateRow, Stored, Wanted};
-use triumvir_wire::document::carried;
 
 use super::quoted;
 use crate::connect::connection::{Connection, DatabaseError};
@@ -84,8 +83,7 @@ impl Statements {
                 client.execute(CHOOSE, &[&quoted(schema)]).await?;
             }
             if !client.query_one_scalar::<bool, _>(EXIST, &[]).await? {
-                let votes = crate::carried::definition(carried::TABLE);
-                client.batch_execute(&format!("{CREATE}; {votes}")).await?;
+                client.batch_execute(CREATE).await?;
             }
             client.batch_execute(PIN).await?;
             let all = format!("{OTHERS} {PUT_BRANCHES}");
@@ -314,7 +312,7 @@ fn each<'r, R, T>(rows: &'r [R], column: impl Fn(&'r R) -> T) -> Vec<T> {
 
 /// A transaction id as a `uuid`.
 #[derive(Debug)]
-pub(crate) struct Id(pub(crate) TxnId);
+struct Id(TxnId);
 
 impl ToSql for Id {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {

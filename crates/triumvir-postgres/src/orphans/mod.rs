@@ -14,8 +14,7 @@ use triumvir_adapter::database::{Database, Frame, Round, Step, Verdict};
 use triumvir_adapter::{End, Ending};
 use triumvir_client::TxnId;
 use triumvir_participant::{JournalledBranch, Registered};
-use triumvir_protocol::{Decision, Voters};
-use triumvir_wire::document::carried;
+use triumvir_protocol::Decision;
 use triumvir_wire::document::prepared::COMMIT_FOLLOWS;
 use triumvir_wire::v1::{PostgresBranch, WaitingSession};
 
@@ -159,11 +158,7 @@ impl Database for PostgresAdapter {
     }
 
     fn commit_follows(&self, orphan: &Orphan) -> bool {
-        orphan.found.found.piece == COMMIT_FOLLOWS || orphan.found.found.is_carried()
-    }
-
-    fn voters(&self, orphan: &Orphan) -> Option<Voters> {
-        carried::voters_of(&orphan.found.found.piece).filter(|_| orphan.found.found.may_finish)
+        orphan.found.found.piece == COMMIT_FOLLOWS
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Instant;
 use futures::future::join_all;
 use tokio::time::timeout;
 use tokio_postgres::types::ToSql;
-use triumvir_adapter::database::{self, Sighting};
+use triumvir_adapter::database::Sighting;
 use triumvir_adapter::{End, Statement};
 use triumvir_participant::{Prepared, Refusal, TxnId};
 use triumvir_protocol::Decision;
@@ -62,7 +62,7 @@ impl PostgresAdapter {
         };
         for found in &seen.found {
             let listed = pieces.iter().any(|piece| piece.name == found.piece);
-            if found.here && found.may_finish && !listed && !found.is_carried() {
+            if found.here && found.may_finish && !listed {
                 Box::pin(self.undo_unlisted(txn, &seen, found)).await;
             }
         }
@@ -111,10 +111,7 @@ impl PostgresAdapter {
     /// The transaction that is prepared as `piece`, if this adapter can finish it.
     fn piece(&self, txn: TxnId, piece: &str, seen: &Seen) -> Result<PostgresPiece, Refusal> {
         let name = self.names.name(txn, piece);
-        // Carried work comes here only if it could not be taken over, and the refusal says why.
-        let is_stuck = |found: &&Found| found.is_carried() && !(found.here && found.may_finish);
-        let named = seen.found.iter().find(|found| found.piece == piece);
-        let Some(found) = named.or_else(|| seen.found.iter().find(is_stuck)) else {
+        let Some(found) = seen.found.iter().find(|found| found.piece == piece) else {
             let detail = format!(
                 "nothing is prepared as '{name}'. Look whether the rows are in the database: without BEGIN, \
                  they are committed already. The application's transaction must begin with BEGIN, end with \
@@ -221,10 +218,6 @@ impl PostgresAdapter {
     pub(crate) async fn undo(&self, txn: TxnId) -> Result<(), DatabaseError> {
         let seen = self.look(txn).await?;
         for found in seen.found.iter().filter(|found| found.here) {
-            if found.is_carried() {
-                database::carried::judge_now(self);
-                continue;
-            }
             let undone = self.roll_back(&seen.session, txn, found);
             undone.await?;
         }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_postgres::{Row, Statement};
 use triumvir_participant::TxnId;
-use triumvir_wire::document::carried;
 
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::{Facts, Health, Session};
@@ -30,13 +29,6 @@ pub(crate) struct Found {
     pub(crate) here: bool,
     /// Whether the adapter can act as its owner, or is a superuser.
     pub(crate) may_finish: bool,
-}
-
-impl Found {
-    /// Whether an application may carry its vote. Then no other request may vote on it, or roll it back.
-    pub(crate) fn is_carried(&self) -> bool {
-        carried::voters_of(&self.piece).is_some()
-    }
 }
 
 /// The prepared transactions that a query found.

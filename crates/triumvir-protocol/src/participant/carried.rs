@@ -9,10 +9,8 @@ use crate::{Ballot, Decision, Digest, NoReason, Payload, Request, TxnId, Voters}
 /// How far an application has come with its branch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// The work is prepared, and the application can no longer accept commit here.
+    /// The work is prepared, and the application can no longer commit it.
     Prepared,
-    /// The work is prepared, and the application has accepted commit here.
-    Accepted,
     /// The work is committed.
     Committed,
 }
@@ -71,15 +69,15 @@ impl Participant {
         out: &mut ParticipantOutputs,
     ) {
         debug_assert!(self.can_take_over(txn, voters), "{txn} has a branch");
-        let (terms, age, ballot) = (voters.terms(), txn, Ballot::ZERO);
+
         let state = match fate {
             Fate::Prepared => BranchState::Prepared {
-                terms,
-                age,
-                promised: ballot,
+                terms: voters.terms(),
+                age: txn,
+                promised: Ballot::ZERO,
                 accepted: None,
             },
-            Fate::Accepted => BranchState::PreCommitted { terms, age, ballot },
+
             Fate::Committed => BranchState::Committed,
         };
         let branch = Branch {

@@ -11,7 +11,7 @@ use rand::seq::SliceRandom as _;
 
 use super::{Cluster, PATIENCE, Settings};
 use crate::carried::Applications;
-use crate::copies::{Copies, Database, Dialect};
+use crate::copies::{Copies, Database};
 use crate::disk::End;
 use crate::faults::plan;
 use crate::trace::Trace;
@@ -27,14 +27,8 @@ impl Cluster {
     ///
     /// The databases disagree, with each other or with what somebody has said, or something does not end.
     pub(super) fn carry(&mut self, settings: &Settings, trace: &Trace) -> anyhow::Result<String> {
-        let dialects = [(); 2].map(|()| match self.random.random() {
-            true => Dialect::Postgres,
-            false => Dialect::Mariadb,
-        });
-        let databases = self.copies.iter_mut().zip(dialects);
-        let databases = databases.map(|(copies, dialect)| copies.carry(dialect));
         let applications = Applications {
-            databases: databases.collect(),
+            databases: self.copies.iter_mut().take(2).map(Copies::carry).collect(),
             clients: self.client_of_each_replica()?,
             judge: self.judge.clone(),
             broken: settings.broken.clone(),
@@ -72,7 +66,7 @@ impl Cluster {
         self.clients.block_on(clients)??.judge(&self.lost)?;
         let counts = self.judge.carried_verdict()?;
         verdict::check_no_alarm()?;
-        Ok(format!("carried votes in {dialects:?}: {counts}"))
+        Ok(format!("carried votes:  {counts}"))
     }
 
     /// In most simulations, a majority of the replicas is killed before `end`. That waits for an application that hangs

@@ -23,7 +23,7 @@ use triumvir_adapter::copies::{Settings, State};
 use triumvir_participant::Config;
 use triumvir_protocol::{Branch, TxnId};
 
-pub(crate) use self::carried::{Database, Dialect, Session};
+pub(crate) use self::carried::{Database, Session};
 use self::faults::{Fault, Kind};
 use self::process::{Process, Work};
 use self::server::{CALL_TIMEOUT, Server, Way};
@@ -159,14 +159,13 @@ impl Copies {
     }
 
     /// Applications will carry their votes in the database. Call it before the copies run.
-    pub(crate) fn carry(&mut self, dialect: Dialect) -> Database {
+    pub(crate) fn carry(&mut self) -> Database {
         for process in &mut self.processes {
-            process.work = Work::Carried(dialect);
+            process.work = Work::Carried;
         }
         Database {
             server: self.server.clone(),
             clients: self.clients,
-            dialect,
         }
     }
 

@@ -12,7 +12,7 @@ use triumvir_adapter::copies::{Host, Settings, State, Term, run_in_simulation};
 use triumvir_outbox::{OutboxConfig, WithOutbox};
 use triumvir_participant::{self as participant, KvConfig, KvResource};
 
-use super::carried::{Carrying, Dialect};
+use super::carried::Carrying;
 use super::journal::Journal;
 use super::resource::Adapter;
 use super::server::Server;
@@ -47,7 +47,7 @@ pub(super) enum Work {
     /// It relays an outbox.
     Outbox(Rows),
     /// It prepares work in the server, and applications carry their votes there.
-    Carried(Dialect),
+    Carried,
 }
 
 struct Running {
@@ -171,14 +171,12 @@ impl Process {
                 let builder = participant::Runtime::builder(term.config, term.folder, adapter);
                 Ok(builder.serve(server.data.service()).through(post))
             }),
-            Work::Carried(kind) => {
-                run_in_simulation(settings, journal, term.clone(), move |term| {
-                    let (post, journal) = (begin(&term), term.folder.journal());
-                    let adapter = Carrying::new(server.clone(), (node, term.facts), journal, kind);
-                    let builder = participant::Runtime::builder(term.config, term.folder, adapter);
-                    Ok(builder.serve(server.data.service()).through(post))
-                })
-            }
+            Work::Carried => run_in_simulation(settings, journal, term.clone(), move |term| {
+                let (post, journal) = (begin(&term), term.folder.journal());
+                let adapter = Carrying::new(server.clone(), (node, term.facts), journal);
+                let builder = participant::Runtime::builder(term.config, term.folder, adapter);
+                Ok(builder.serve(server.data.service()).through(post))
+            }),
             Work::Outbox(rows) => run_in_simulation(settings, journal, term.clone(), move |term| {
                 let post = begin(&term);
                 let adapter = Adapter::new(server.clone(), node, term.facts, term.folder.journal());

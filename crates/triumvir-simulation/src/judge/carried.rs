@@ -1,5 +1,5 @@
 //! Judges the ids under which applications carry their votes. The invariants of the core do not apply to them, because a
-//! vote or an acceptance may have no row.
+//! vote may have no row.
 //!
 //! Instead, everything that tells an outcome must agree: the data in the databases, the rows of the journals, the
 //! messages, the log, and what applications were told.

@@ -2,8 +2,8 @@
 
 use triumvir_protocol::Decision::{Abort, Commit};
 
-use super::bounds::{Bounds, Event, Kind, Rule, when};
-use super::state::{Acceptance, Key, Session, State, Unconfirmed, Vote, Work};
+use super::bounds::{Bounds, Event, Rule, when};
+use super::state::{Key, Session, State, Unconfirmed, Vote, Work};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Move {
@@ -29,9 +29,6 @@ pub(crate) enum Statement {
     PreparesInClone,
     FailsToPrepare,
     SeesLock,
-    BeginsAcceptance,
-    Accepts,
-    AcceptsUnconfirmed,
     Commits,
     CommitsUnconfirmed,
     RollsBack,
@@ -39,16 +36,13 @@ pub(crate) enum Statement {
     FailsOver,
 }
 
-pub(crate) const STATEMENTS: [Statement; 14] = [
+pub(crate) const STATEMENTS: [Statement; 11] = [
     Statement::InsertsMarker,
     Statement::Prepares,
     Statement::PreparesUnconfirmed,
     Statement::PreparesInClone,
     Statement::FailsToPrepare,
     Statement::SeesLock,
-    Statement::BeginsAcceptance,
-    Statement::Accepts,
-    Statement::AcceptsUnconfirmed,
     Statement::Commits,
     Statement::CommitsUnconfirmed,
     Statement::RollsBack,
@@ -67,7 +61,7 @@ impl Bounds {
             // A PREPARE that was not answered may still be on its way, so this request can come before it.
             Move::SendsUnproved => {
                 when(match self.without {
-                    None => own.is_preparing(),
+                    None | Some(Rule::RefusalEndsWork) => own.is_preparing(),
                     // No other counterexample needs this request, and the search is faster without it.
                     Some(rule) => rule == Rule::OneRequest && own.has_sent_proved,
                 })?;
@@ -96,9 +90,6 @@ impl Bounds {
             | Statement::PreparesInClone
             | Statement::FailsToPrepare => self.prepare(state, at, step)?,
             Statement::SeesLock => self.see_lock(state, at)?,
-            Statement::BeginsAcceptance => self.begin_acceptance(state, at)?,
-            Statement::Accepts => self.insert_acceptance(state, at, true)?,
-            Statement::AcceptsUnconfirmed => self.insert_acceptance(state, at, false)?,
             Statement::Commits => self.commit(state, at, true)?,
             Statement::CommitsUnconfirmed => self.commit(state, at, false)?,
             Statement::RollsBack => {
@@ -140,16 +131,13 @@ impl Bounds {
             _ => {
                 let is_clean = step == Statement::Prepares;
                 when(is_clean || self.has(Event::Failover))?;
-                when(site.holds_key || self.kinds[at] == Kind::Row)?;
+                when(site.holds_key || self.breaks(Rule::Marker))?;
                 site.work = Work::Prepared;
-                if self.kinds[at] == Kind::Row {
-                    site.session = Session::Gone;
-                }
+
                 if !is_clean {
                     site.unconfirmed = Unconfirmed::Prepare;
                 }
-                (site.holds_key || self.breaks(Rule::Marker))
-                    && (is_clean || self.breaks(Rule::VoteWithoutStandby))
+                is_clean || self.breaks(Rule::VoteWithoutStandby)
             }
         };
         if is_proof && state.application.is_preparing() {
@@ -175,49 +163,13 @@ impl Bounds {
             && (state.cluster.values[0].is_some() || self.breaks(Rule::WaitForRecord))
     }
 
-    /// The insert takes the key, and then checks the work. These are one step, because nobody else can use a key that is held.
-    fn begin_acceptance(&self, state: &mut State, at: usize) -> Option<()> {
-        when(self.kinds[at] == Kind::Row && self.may_accept(state))?;
-        when(!state.application.has_accepted)?;
-        let site = &mut state.sites[at];
-        when(site.work == Work::Prepared || self.breaks(Rule::AcceptChecksWork))?;
-        if self.breaks(Rule::KeyBeforeCheck) {
-            state.application.checked = u8::try_from(at).ok();
-        } else {
-            when(site.acceptance == Acceptance::Free)?;
-            site.acceptance = Acceptance::Held;
-        }
-        Some(())
-    }
-
-    /// The insert commits. The application has then accepted commit at the ballot 0.
-    fn insert_acceptance(&self, state: &mut State, at: usize, is_clean: bool) -> Option<()> {
-        let (own, site) = (&mut state.application, &mut state.sites[at]);
-        let is_checked = own.checked.map(usize::from) == Some(at);
-        when(
-            site.acceptance == Acceptance::Held
-                || is_checked && site.acceptance == Acceptance::Free,
-        )?;
-        when(is_clean || self.has(Event::Failover) && self.breaks(Rule::AcceptWithoutStandby))?;
-        (site.acceptance, own.has_accepted) = (Acceptance::Accepted, true);
-        if !is_clean {
-            site.unconfirmed = Unconfirmed::Acceptance;
-        }
-        Some(())
-    }
-
-    /// If all databases are of the session kind, this is the acceptance.
+    /// This also is the acceptance at the ballot 0.
     fn commit(&self, state: &mut State, at: usize, is_clean: bool) -> Option<()> {
         when(self.may_accept(state))?;
         let (own, site) = (&mut state.application, &mut state.sites[at]);
         when(site.work == Work::Prepared && (is_clean || self.has(Event::Failover)))?;
-        if self.kinds.contains(&Kind::Row) {
-            when(own.has_accepted || self.breaks(Rule::AcceptBeforeCommit))?;
-        }
-        if self.kinds[at] == Kind::Session {
-            when(site.session != Session::Gone || self.breaks(Rule::SameSession))?;
-            when(is_clean || self.breaks(Rule::CommitWithoutStandby))?;
-        }
+        when(site.session != Session::Gone || self.breaks(Rule::SameSession))?;
+        when(is_clean || self.breaks(Rule::CommitWithoutStandby))?;
         site.end_work(Commit);
         if !is_clean {
             site.unconfirmed = Unconfirmed::Commit;
@@ -232,7 +184,7 @@ impl Bounds {
         match std::mem::take(&mut site.unconfirmed) {
             Unconfirmed::Nothing => {}
             Unconfirmed::Prepare => site.end_work(Abort),
-            Unconfirmed::Acceptance => site.acceptance = Acceptance::Free,
+
             Unconfirmed::Commit => {
                 (site.work, site.holds_key, site.key) = (Work::Prepared, true, Key::Free);
             }

@@ -15,9 +15,7 @@ pub(crate) enum Rule {
     LockAfterPrepare,
     /// Rule 4: the statements of a proved vote assert that the database has no synchronous standby server.
     VoteWithoutStandby,
-    /// Rule 4: so does the insert of an acceptance row.
-    AcceptWithoutStandby,
-    /// Rule 4: so does the commit in a database of the session kind.
+    /// Rule 4: so does the commit.
     CommitWithoutStandby,
     /// Rule 5: the application sends a proved or an unproved request, and never both for one id.
     OneRequest,
@@ -25,30 +23,20 @@ pub(crate) enum Rule {
     NoAdoption,
     /// Rule 7: the application rolls back only before it has sent a request, or after the cluster has answered *aborted*.
     GiveUpBeforeRequest,
-    /// Rule 8: it accepts and commits only after a proved request, and after the PreCommit record is applied.
+    /// Rule 8: it commits only after a proved request, and after the PreCommit record is applied.
     WaitForRecord,
-    /// Rule 9: in a database of the session kind, it commits only on the session that has prepared.
+    /// Rule 9: it commits only on the session that has prepared.
     SameSession,
-    /// Rule 10: if any database is of the row kind, it commits only after it has inserted an acceptance row in one of these.
-    AcceptBeforeCommit,
-    /// Rule 11: that insert fails unless the work there is still prepared.
-    AcceptChecksWork,
-    /// Rule 11: it checks that while it holds the key.
-    KeyBeforeCheck,
     /// Rule 12: the application reports the commit after a commit of a branch has succeeded, or on the cluster's word.
     ReportAfterCommit,
     /// Rule 13: the leader records no PreCommit during a hold.
     HoldStopsRecord,
     /// Rule 13: a hold begins only when the holders have reported all earlier commits.
     HoldAwaitsMarkers,
-    /// Rule 14: in a database of the session kind, a holder ends the application's session before it takes a branch over.
+    /// Rule 14: a holder ends the application's session before it takes a branch over.
     EndSession,
     /// Rule 14: it looks at the branch only when that session is gone.
     AwaitSessionEnd,
-    /// Rule 15: in a database of the row kind, it puts a claim under the key of the acceptance before it writes its row.
-    Claim,
-    /// Rule 15: if the application's row has that key, the branch is pre-committed.
-    AcceptanceDecides,
     /// Rule 16: a holder takes over old prepared work also while no replica answers.
     TakeOverUnasked,
     /// Rule 17: it writes to the journal before it reports a marker, because a new standby server may lack that commit.
@@ -59,7 +47,7 @@ pub(crate) enum Rule {
     TombstoneBeforeForgotten,
     /// Rule 19: it rolls back prepared work whose row in the journal says aborted, without asking the cluster.
     RefusalEndsWork,
-    /// Rule 20: it deletes markers, tombstones, acceptance rows and claims only when the id is over.
+    /// Rule 20: it deletes markers and tombstones only when the id is over.
     KeysUntilOver,
     /// Rule 20: it also keeps them while the journal has a live row.
     KeysUntilRowEnds,
@@ -97,15 +85,6 @@ pub(crate) enum Rule {
     WriteBeforeSettled,
 }
 
-/// How the application accepts commit in a database.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Kind {
-    /// It commits on the session that has prepared, as in MariaDB.
-    Session,
-    /// It inserts an acceptance row, and can then commit on any session, as in PostgreSQL.
-    Row,
-}
-
 /// What can happen beside lost sessions, lost messages, and changes of the holder.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Event {
@@ -128,8 +107,8 @@ pub(crate) enum Event {
 pub(crate) struct Bounds {
     /// The rule that is switched off.
     pub(crate) without: Option<Rule>,
-    /// The participants, all of which are databases.
-    pub(crate) kinds: &'static [Kind],
+    /// How many participants there are. All are databases.
+    pub(crate) databases: usize,
     pub(crate) ballot_max: Ballot,
     pub(crate) events: &'static [Event],
     /// What is down while the others try to finish. It is `None` in the run itself.
@@ -159,7 +138,7 @@ impl Bounds {
     }
 
     pub(crate) fn sites(&self) -> std::ops::Range<usize> {
-        0..self.kinds.len()
+        0..self.databases
     }
 
     pub(crate) fn is_up(&self, at: usize) -> bool {

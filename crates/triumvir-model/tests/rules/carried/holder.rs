@@ -3,7 +3,7 @@
 use triumvir_protocol::Decision::{self, Abort, Commit};
 
 use super::bounds::{Bounds, Event, Rule, when};
-use super::state::{Acceptance, Ballot, Key, Record, Restore, Row, Site, State, Unconfirmed, Work};
+use super::state::{Ballot, Key, Record, Restore, Row, Site, State, Unconfirmed, Work};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Act {
@@ -14,7 +14,6 @@ pub(crate) enum Act {
     RollsBackRefused,
     EndsSession,
     Looks,
-    Claims,
     WritesRow,
     WritesTombstone,
     RivalEnds(Decision),
@@ -34,7 +33,7 @@ pub(crate) enum Act {
 }
 
 /// The steps that end a branch, apart from the ballots.
-pub(crate) const ENDING: [Act; 13] = [
+pub(crate) const ENDING: [Act; 12] = [
     Act::Applies(Commit),
     Act::Applies(Abort),
     Act::EndsOrphan(Commit),
@@ -45,7 +44,6 @@ pub(crate) const ENDING: [Act; 13] = [
     Act::AnswersForRival,
     Act::EndsSession,
     Act::Looks,
-    Act::Claims,
     Act::WritesRow,
     Act::WritesTombstone,
 ];
@@ -76,8 +74,8 @@ impl Bounds {
             Act::Promises(ballot) => self.promise(state, at, ballot),
             Act::EndsOrphan(outcome) => self.end_orphan(state, at, outcome),
             Act::RollsBackRefused => self.roll_back_refused(&mut state.sites[at]),
-            Act::EndsSession | Act::Looks | Act::Claims | Act::WritesRow | Act::WritesTombstone => {
-                self.take_over(&mut state.sites[at], self.kinds[at], act)
+            Act::EndsSession | Act::Looks | Act::WritesRow | Act::WritesTombstone => {
+                self.take_over(&mut state.sites[at], act)
             }
             Act::VotesYes | Act::VotesNo => self.vote(state, at, act == Act::VotesYes),
             Act::VotesOnRival { .. } | Act::AnswersForRival | Act::RivalEnds(_) => {
@@ -136,7 +134,7 @@ impl Bounds {
         Some(())
     }
 
-    /// Work without a marker can be prepared after the holder has answered NO.
+    /// Work can be prepared after the holder has answered NO to an unproved request.
     fn roll_back_refused(&self, site: &mut Site) -> Option<()> {
         when(site.work == Work::Prepared && site.row == Row::Ended(Abort))?;
         when(!self.breaks(Rule::RefusalEndsWork))?;
@@ -193,7 +191,7 @@ impl Bounds {
 
     fn apply(&self, state: &mut State, at: usize, outcome: Decision) -> Option<()> {
         when(match (state.sites[at].row, outcome) {
-            (Row::Prepared { .. } | Row::PreCommitted, Commit) => self.is_commit_known(state),
+            (Row::Prepared { .. }, Commit) => self.is_commit_known(state),
             (Row::Prepared { .. }, Abort) => {
                 self.any(state, |site| site.sent.forgotten)
                     || self.is_abort_known(state)
@@ -253,12 +251,8 @@ impl Bounds {
             _ => {
                 when(is_over || self.breaks(Rule::KeysUntilOver))?;
                 when(!site.row.is_live() || self.breaks(Rule::KeysUntilRowEnds))?;
-                let has_row = matches!(site.acceptance, Acceptance::Accepted | Acceptance::Claimed);
-                when(has_row || site.key != Key::Free)?;
+                when(site.key != Key::Free)?;
                 (site.key, site.unconfirmed) = (Key::Free, Unconfirmed::Nothing);
-                if has_row {
-                    site.acceptance = Acceptance::Free;
-                }
             }
         }
         Some(())

@@ -100,11 +100,7 @@ fn recovery(bounds: Bounds, outage: Outage) -> (Bounds, Vec<Step>) {
     let ballot = bounds.ballot_max + if outage == Outage::Cluster { 1 } else { 2 };
     let mut steps = vec![Step::Cluster(Entry::RecordsAbort)];
     for at in bounds.sites() {
-        let statements = [
-            Statement::Prepares,
-            Statement::Accepts,
-            Statement::SessionEnds,
-        ];
+        let statements = [Statement::Prepares, Statement::SessionEnds];
         steps.extend(statements.map(|statement| Step::Database(at, statement)));
         steps.extend(ending(at, ballot..=ballot));
     }
@@ -118,7 +114,7 @@ fn is_due(state: &State, step: Step) -> bool {
         // PREPARE has reached the server together with the marker.
         Step::Database(at, Statement::Prepares) => state.sites[at].holds_key,
         Step::Database(at, Statement::SessionEnds) => state.sites[at].session == Session::Ending,
-        // The insert of an acceptance row is one statement, which the server commits by itself.
+
         _ => true,
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct Site {
     pub(crate) session: Session,
     /// What is committed under the marker's key.
     pub(crate) key: Key,
-    pub(crate) acceptance: Acceptance,
+
     pub(crate) vote: Vote,
     pub(crate) row: Row,
     /// How far the holder's takeover has come. Only its memory has this.
@@ -57,11 +57,10 @@ pub(crate) enum Unconfirmed {
     #[default]
     Nothing,
     Prepare,
-    Acceptance,
     Commit,
 }
 
-/// The application's session that has prepared, in a database of the session kind.
+/// The application's session that has prepared.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) enum Session {
     #[default]
@@ -80,17 +79,6 @@ pub(crate) enum Key {
     Tombstone,
 }
 
-/// What is under the second key, in a database of the row kind.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) enum Acceptance {
-    #[default]
-    Free,
-    /// The application's insert holds the key, and is not committed.
-    Held,
-    Accepted,
-    Claimed,
-}
-
 /// How far the application has come with the proof of a vote. This is forgotten when it sends its request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) enum Vote {
@@ -107,12 +95,8 @@ pub(crate) enum Vote {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Seen {
     Nothing,
-    /// The work was prepared, and the holder has yet to try its claim.
-    Unclaimed,
-    /// The work was prepared, and the application can no longer accept here.
+    /// The work was prepared, and the application can no longer commit it.
     Fenced,
-    /// The work was prepared, and the application's acceptance row is there.
-    Accepted,
     Marker,
 }
 
@@ -128,7 +112,6 @@ pub(crate) enum Row {
         /// The last ballot at which it has accepted abort, or 0.
         accepted: Ballot,
     },
-    PreCommitted,
     Ended(Decision),
 }
 
@@ -157,10 +140,6 @@ pub(crate) struct Application {
     /// Whether it has sent the request on which the leader asks the holders for their votes.
     pub(crate) has_sent_unproved: bool,
     pub(crate) has_given_up: bool,
-    /// Where it has seen its work prepared before it holds the key of the acceptance, which breaks a rule.
-    pub(crate) checked: Option<u8>,
-    /// Whether the insert of an acceptance row has succeeded.
-    pub(crate) has_accepted: bool,
     /// Whether it has reported the commit without the cluster's word.
     pub(crate) has_reported: bool,
 }
@@ -218,7 +197,7 @@ impl Application {
 impl Row {
     /// Whether the carried content has a row here, and that has not ended.
     pub(crate) fn is_in_doubt(self) -> bool {
-        matches!(self, Self::Prepared { .. } | Self::PreCommitted)
+        matches!(self, Self::Prepared { .. })
     }
 
     pub(crate) fn is_live(self) -> bool {
@@ -245,9 +224,6 @@ impl Site {
         self.session = Session::Gone;
         if self.work == Work::Open {
             self.end_work(Decision::Abort);
-        }
-        if self.acceptance == Acceptance::Held {
-            self.acceptance = Acceptance::Free;
         }
     }
 

@@ -3,9 +3,9 @@
 
 use triumvir_protocol::Decision::{Abort, Commit};
 
-use super::bounds::{Bounds, Kind, Outage, Rule, when};
+use super::bounds::{Bounds, Outage, Rule, when};
 use super::holder::Act;
-use super::state::{Acceptance, Key, Row, Seen, Session, Site, Work};
+use super::state::{Key, Row, Seen, Session, Site, Work};
 
 impl Bounds {
     /// Whether the holder may write a first row for the carried content.
@@ -18,25 +18,21 @@ impl Bounds {
         }
     }
 
-    pub(crate) fn take_over(&self, site: &mut Site, kind: Kind, act: Act) -> Option<()> {
+    pub(crate) fn take_over(&self, site: &mut Site, act: Act) -> Option<()> {
         when(site.seen.is_some() || self.lacks_row(site))?;
         when(self.outage != Some(Outage::Cluster) || !self.breaks(Rule::TakeOverUnasked))?;
         match (act, site.seen) {
             (Act::EndsSession, None) => {
-                when(kind == Kind::Session && site.work == Work::Prepared)?;
+                when(site.work == Work::Prepared)?;
                 when(site.session == Session::Open)?;
                 site.session = Session::Ending;
             }
-            (Act::Looks, None) => site.seen = Some(self.look(site, kind)?),
-            (Act::Claims, Some(Seen::Unclaimed)) => site.seen = Some(self.claim(site)?),
+            (Act::Looks, None) => site.seen = Some(self.look(site)?),
+
             (Act::WritesRow, Some(Seen::Fenced)) => site.write_carried(Row::Prepared {
                 promised: 0,
                 accepted: 0,
             }),
-            (Act::WritesRow, Some(Seen::Accepted)) => {
-                site.write_carried(Row::PreCommitted);
-                site.sent.decided = true;
-            }
             (Act::WritesRow, Some(Seen::Marker)) => {
                 let unconfirmed = site.unconfirmed;
                 site.end_row(Commit);
@@ -50,11 +46,11 @@ impl Bounds {
         Some(())
     }
 
-    fn look(&self, site: &Site, kind: Kind) -> Option<Seen> {
-        match (site.work, kind) {
+    fn look(&self, site: &Site) -> Option<Seen> {
+        match site.work {
             _ if site.key == Key::Marker => Some(Seen::Marker),
-            (Work::Prepared, Kind::Row) => Some(Seen::Unclaimed),
-            (Work::Prepared, Kind::Session) => match site.session {
+
+            Work::Prepared => match site.session {
                 Session::Open => self.breaks(Rule::EndSession),
                 Session::Ending => self.breaks(Rule::AwaitSessionEnd),
                 Session::Gone => true,
@@ -62,19 +58,6 @@ impl Bounds {
             .then_some(Seen::Fenced),
             _ => Some(Seen::Nothing),
         }
-    }
-
-    /// The claim waits for an insert of the application that holds the key.
-    fn claim(&self, site: &mut Site) -> Option<Seen> {
-        match site.acceptance {
-            Acceptance::Held => return None,
-            Acceptance::Accepted if !self.breaks(Rule::AcceptanceDecides) => {
-                return Some(Seen::Accepted);
-            }
-            Acceptance::Free if !self.breaks(Rule::Claim) => site.acceptance = Acceptance::Claimed,
-            _ => {}
-        }
-        Some(Seen::Fenced)
     }
 
     /// Answers a request for which the holder has seen no work. If a marker has the key, the holder must look again.

@@ -86,6 +86,9 @@ impl Sessions {
         }
         let known = decisions.participants().get(&participant);
         let known = known.ok_or("it is not registered")?;
+        if &*known.kind.name != "mariadb" {
+            return Err("its votes are carried only in MariaDB".to_owned());
+        }
         let session = self
             .sessions
             .get(&participant)
@@ -103,13 +106,6 @@ impl Sessions {
             return Err("its adapter has joined a later restore of the cluster".to_owned());
         }
         let voter = Voters::digits(participant).ok_or("its id is too high")?;
-        match &*known.kind.name {
-            _ if offer.schema.contains('{') => {
-                Err("the name of its journal's schema has a brace".to_owned())
-            }
-            "postgres" => Ok(carried::postgres(&known.name, voter, offer)),
-            "mariadb" => Ok(carried::mariadb(&known.name, voter, offer)),
-            _ => Err("it is no database".to_owned()),
-        }
+        Ok(carried::mariadb(&known.name, voter, offer))
     }
 }

@@ -14,7 +14,7 @@ impl Owner {
         let takes_them = |id| {
             let known = decisions.participants().get(id);
             decisions.journals().contains_key(id)
-                && known.is_some_and(|it| !it.kind.prepare.is_empty())
+                && known.is_some_and(|it| &*it.kind.name == "mariadb")
         };
         let is_possible =
             decisions.feature_level() >= CARRIED_LEVEL && terms.participants.iter().all(takes_them);

@@ -15,22 +15,11 @@ use super::server::{Server, State};
 
 /// Breaks rule 14 of carried votes: a takeover leaves the application's session alone.
 const SPARE_SESSION: &str = "spare_session";
-/// Breaks rule 15: a takeover inserts no claim.
-const SKIP_CLAIM: &str = "skip_claim";
 /// Breaks rule 18: a takeover that finds nothing inserts no tombstone.
 const SKIP_TOMBSTONE: &str = "skip_tombstone";
 
 /// The switches of the simulated resource.
-pub(super) const RULES: [&str; 3] = [SPARE_SESSION, SKIP_CLAIM, SKIP_TOMBSTONE];
-
-/// How a holder stops an application.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Dialect {
-    /// It takes the key of the acceptance. Any session can commit prepared work.
-    Postgres,
-    /// It ends the session, without which the application cannot commit.
-    Mariadb,
-}
+pub(super) const RULES: [&str; 2] = [SPARE_SESSION, SKIP_TOMBSTONE];
 
 /// What a server has of carried transactions.
 #[derive(Default)]
@@ -42,8 +31,6 @@ pub(super) struct Store {
     committed: BTreeSet<TxnId>,
     /// The committed markers, and the tombstones.
     votes: BTreeMap<TxnId, Owner>,
-    /// The acceptances and the claims.
-    acceptances: BTreeMap<TxnId, Owner>,
     /// The session that has taken each lock. It has the lock for as long as it exists.
     locks: BTreeMap<i64, u64>,
 }
@@ -53,7 +40,6 @@ pub(super) struct Store {
 pub(super) struct Work {
     voters: Voters,
     session: u64,
-    has_marker: bool,
 }
 
 /// Who has a key.
@@ -67,8 +53,7 @@ impl State {
     /// Whether an open or a prepared transaction has inserted the marker of `txn`.
     fn is_marking(&self, txn: TxnId) -> bool {
         let (open, work) = (self.carried.open.get(&txn), self.carried.prepared.get(&txn));
-        open.is_some_and(|session| self.sessions.contains_key(session))
-            || work.is_some_and(|work| work.has_marker)
+        open.is_some_and(|session| self.sessions.contains_key(session)) || work.is_some()
     }
 
     /// Tells `session` to end. Returns whether it is gone.
@@ -82,12 +67,12 @@ impl Server {
     /// Commits the carried work of `txn`, or rolls it back. Returns false if it is not prepared.
     fn end_carried(&self, txn: TxnId, commits: bool, by: &str) -> bool {
         let store = &mut self.lock().carried;
-        let Some(work) = store.prepared.remove(&txn) else {
+        if store.prepared.remove(&txn).is_none() {
             return false;
-        };
+        }
         if commits {
             store.committed.insert(txn);
-            if work.has_marker && store.votes.insert(txn, Owner::Application).is_some() {
+            if store.votes.insert(txn, Owner::Application).is_some() {
                 self.judge.report(anyhow!("the key of {txn} has two rows"));
             }
         }

@@ -1,4 +1,4 @@
-//! A resource that takes carried branches over, with the steps of the adapter for PostgreSQL or of that for MariaDB. It
+//! A resource that takes carried branches over, with the steps of the adapter for MariaDB. It
 //! leaves all other branches to the usual simulated resource.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use triumvir_participant::{
 use triumvir_protocol::{Fate, HorizonNotice, Voters};
 use triumvir_wire::v1::CarriedOffer;
 
-use super::{Dialect, Owner, SKIP_CLAIM, SKIP_TOMBSTONE, SPARE_SESSION};
+use super::{Owner, SKIP_TOMBSTONE, SPARE_SESSION};
 use crate::copies::resource::{AGAIN, Adapter};
 use crate::copies::server::{Connection, Server, Statement};
 use crate::network::NodeId;
@@ -37,7 +37,7 @@ struct Holder {
     node: NodeId,
     /// The session with the lock of the journal.
     term: u64,
-    dialect: Dialect,
+
     /// The carried branches that are taken over, and have not ended.
     live: Mutex<BTreeSet<TxnId>>,
     /// The connection with the lock that applications look for.
@@ -49,13 +49,11 @@ impl Carrying {
         server: Server,
         (node, term): (NodeId, u64),
         journal: JournalReader,
-        dialect: Dialect,
     ) -> Self {
         let holder = Holder {
             server: server.clone(),
             node,
             term,
-            dialect,
             live: Mutex::default(),
             offered: Mutex::default(),
         };
@@ -121,23 +119,6 @@ impl Holder {
         self.ask(Statement::Prepare, insert).await
     }
 
-    /// Inserts a claim, unless the key of the acceptance is taken.
-    async fn claim(&self, txn: TxnId) -> Result<Fate, ResourceError> {
-        let insert = move |server: &Server| {
-            let keys = &mut server.lock().carried.acceptances;
-            if keys.get(&txn) == Some(&Owner::Application) {
-                server.judge.count("found accepted");
-                return Fate::Accepted;
-            }
-            if server.broken != Some(SKIP_CLAIM) {
-                keys.insert(txn, Owner::Adapter);
-            }
-            server.judge.count("claims");
-            Fate::Prepared
-        };
-        self.ask(Statement::Prepare, insert).await
-    }
-
     /// Ends `session`. Returns whether it is gone, and has left the work of `txn` prepared.
     async fn stop(&self, txn: TxnId, session: u64) -> Result<bool, ResourceError> {
         let end = move |server: &Server| {
@@ -155,11 +136,10 @@ impl Holder {
 
     /// Tries once to end the work of `txn`. Returns whether this statement has done that, or `None` if it must wait.
     async fn try_end(&self, txn: TxnId, commits: bool) -> Result<Option<bool>, ResourceError> {
-        let dialect = self.dialect;
         let end = move |server: &Server| {
             let work = server.lock().carried.prepared.get(&txn).copied();
-            let attached = work.filter(|_| dialect == Dialect::Mariadb);
-            if attached.is_some_and(|work| !server.lock().end_session(work.session)) {
+
+            if work.is_some_and(|work| !server.lock().end_session(work.session)) {
                 return None;
             }
             Some(server.end_carried(txn, commits, "the holder"))
@@ -241,17 +221,15 @@ impl Carrier for Holder {
     }
 
     async fn take_over(&self, txn: TxnId) -> Result<Taken, ResourceError> {
-        let fate = match (self.look(txn).await?, self.dialect) {
-            (None, _) => return self.refuse(txn).await,
-            (Some(_), Dialect::Postgres) => self.claim(txn).await?,
-            (Some(session), Dialect::Mariadb) => match self.stop(txn, session).await? {
-                true => Fate::Prepared,
-                false => return Ok(Taken::Busy),
-            },
+        let Some(session) = self.look(txn).await? else {
+            return self.refuse(txn).await;
         };
+        if !self.stop(txn, session).await? {
+            return Ok(Taken::Busy);
+        }
         lock(&self.live).insert(txn);
         let note = Write::note(txn, NOTE.to_vec());
-        Ok(Taken::Found(fate, Some(Box::new(note))))
+        Ok(Taken::Found(Fate::Prepared, Some(Box::new(note))))
     }
 
     async fn discard(&self, txn: TxnId) -> Result<(), ResourceError> {
@@ -273,7 +251,6 @@ impl Carrier for Holder {
         let delete = move |server: &Server| {
             let store = &mut server.lock().carried;
             store.votes.retain(|txn, _| !over.is_over(*txn));
-            store.acceptances.retain(|txn, _| !over.is_over(*txn));
         };
         self.ask(Statement::Other, delete).await
     }
@@ -290,14 +267,10 @@ impl Resource for Carrying {
         true
     }
 
-    /// The replicas make offers only for these kinds.
+    /// The replicas make offers only for this kind.
     fn kind(&self) -> ParticipantKind {
-        let name = match self.holder.dialect {
-            Dialect::Postgres => "postgres",
-            Dialect::Mariadb => "mariadb",
-        };
         ParticipantKind {
-            name: name.into(),
+            name: "mariadb".into(),
             awaited: true,
             prepare: "PREPARE '{txn}'".into(),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use triumvir_protocol::{TxnId, Voters};
 
-use super::{Dialect, Owner, Work};
+use super::Work;
 use crate::copies::server::{Connection, Server, Statement, Way};
 use crate::network::NodeId;
 
@@ -14,7 +14,6 @@ use crate::network::NodeId;
 pub(crate) struct Database {
     pub(in crate::copies) server: Server,
     pub(in crate::copies) clients: NodeId,
-    pub(in crate::copies) dialect: Dialect,
 }
 
 /// An application's connection. After an error, a statement may have run, or may still run.
@@ -28,11 +27,6 @@ impl Database {
     /// The name of its participant.
     pub(crate) fn name(&self) -> &str {
         &self.server.name
-    }
-
-    /// Whether an application can prepare work there without a marker, and needs a row to accept.
-    pub(crate) fn is_postgres(&self) -> bool {
-        self.dialect == Dialect::Postgres
     }
 
     /// Whether no application has a session, so that none of their statements is still on its way.
@@ -84,31 +78,14 @@ impl Session {
         let txn = self.txn;
         let prepare = move |server: Server, session| async move {
             let state = &mut *server.lock();
-            let work = Work {
-                voters,
-                session,
-                has_marker: state.carried.open.remove(&txn).is_some(),
-            };
+            state.carried.open.remove(&txn);
+            let work = Work { voters, session };
             state.carried.prepared.insert(txn, work);
             Ok(state.carried.locks.iter().any(|(lock, holder)| {
                 state.sessions.contains_key(holder) && see_lock.contains(&lock.to_string())
             }))
         };
         self.connection.call(Statement::Other, prepare).await
-    }
-
-    /// Inserts the acceptance. That fails if a claim has its key, or if the work is not prepared.
-    pub(crate) async fn accept(&self) -> Result<(), String> {
-        let txn = self.txn;
-        let insert = move |server: Server, _| async move {
-            let store = &mut server.lock().carried;
-            if store.acceptances.contains_key(&txn) || !store.prepared.contains_key(&txn) {
-                return Err("the holder was first".to_owned());
-            }
-            store.acceptances.insert(txn, Owner::Application);
-            Ok(())
-        };
-        self.connection.call(Statement::Other, insert).await
     }
 
     /// Commits the work. The server `takes` some time for that, in which it does not notice that it should end the session.
