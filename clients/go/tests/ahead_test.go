@@ -64,6 +64,24 @@ func TestOneAttemptRunsThroughLocalSteps(t *testing.T) {
 	})
 }
 
+func TestNoStepOfARunHasTheXAIDOfItsAttempt(t *testing.T) {
+	if !isMySQL {
+		t.Skip("PostgreSQL has no XA ids")
+	}
+	s, other := plainShop(t), must(auditors["orders"].Conn(t.Context()))
+	defer other.Close()
+	ctx, order := workingWith(t, s.Client, chain(s, func(a *Attempt, _ string) error {
+		// The server refuses to start an id that is in use.
+		for _, verb := range []string{"START", "END", "ROLLBACK"} {
+			equal(t, errorOf(other.ExecContext(t.Context(), fmt.Sprintf("XA %s '%s','orders',1414943281", verb, a.ID()))), nil)
+		}
+		return nil
+	})...)
+	saga, first := startChain(ctx, order)
+	reaches(t, saga, "done")
+	hasRows(t, first, true, true, true)
+}
+
 func TestWhatEndsARun(t *testing.T) {
 	var failed sync.Map
 	for name, c := range map[string]struct {

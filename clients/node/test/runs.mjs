@@ -67,6 +67,21 @@ describe("runs of local steps", () => {
     });
   }
 
+  test("no step has the XA id of its attempt", { skip: !shop.isMysql }, async (test) => {
+    const other = await shop.auditors.orders.getConnection();
+    test.after(() => other.release());
+    const errors = [];
+    // The server refuses to start an id that is in use.
+    const { saga, start } = chain(local, async ({ id }) => {
+      for (const verb of ["START", "END", "ROLLBACK"]) {
+        await other.query(`XA ${verb} '${id}','own',1414943281`).catch(({ message }) => errors.push(message));
+      }
+    });
+    working(test, saga);
+    await (await start()).ends("done", 3);
+    assert.deepEqual(errors, []);
+  });
+
   const once = (error) => (step) => step.failures || step.progress || raise(error);
   const ENDS = {
     "a refusal": [() => raise(new Refused("no")), "undone", 0, []],

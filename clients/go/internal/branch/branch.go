@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/sqltext"
 )
 
@@ -96,7 +97,7 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 	case b.IsLocal && b.Kind == "postgres":
 		b.dialect = markedPostgres{postgres{b}}
 	case b.IsLocal:
-		b.dialect = markedMySQL{&mysql{Branch: b}}
+		b.dialect = markedMySQL{&mysql{Branch: b, ownID: cluster.RandomID()}}
 	case b.Kind == "postgres":
 		b.dialect = postgres{b}
 	default:

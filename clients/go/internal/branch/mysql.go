@@ -33,6 +33,9 @@ const (
 // mysql is also MariaDB. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
 type mysql struct {
 	*Branch
+	// Only a local step has one. The steps of a run share Txn, and a replica with parallel appliers can fail if an
+	// XA id commits twice.
+	ownID string
 	// Unless XA START has succeeded, the id may be in use: a request that was sent twice must not roll back the work
 	// of the first one.
 	hasStarted bool
@@ -45,7 +48,7 @@ type mysql struct {
 }
 
 func (m *mysql) xa(verb string) string {
-	return fmt.Sprintf("XA %s '%s','%s',%d", verb, m.Txn, m.Participant, xaFormat)
+	return fmt.Sprintf("XA %s '%s','%s',%d", verb, cmp.Or(m.ownID, m.Txn), m.Participant, xaFormat)
 }
 
 func (m *mysql) begin(ctx context.Context) error {

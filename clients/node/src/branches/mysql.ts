@@ -1,5 +1,6 @@
 // A branch in MariaDB or MySQL. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
 
+import { randomUUID } from "node:crypto";
 import type { Identity } from "../cluster/protocol";
 import { causes, serverCode } from "../common/errors";
 import type { Key } from "../common/receiving";
@@ -26,7 +27,9 @@ export class Mysql extends Branch {
   readonly isStrict = this.entry.isRegistered;
   readonly incurable = /^(1020|1213)$/;
   readonly parse = ofMysql;
-  private readonly xid = `'${this.entry.state.id}','${this.entry.participant}',${XA_FORMAT}`;
+  /** The steps of a run share one id, and a replica with parallel appliers can fail if an XA id commits twice. */
+  private readonly globalId = this.entry.state.step?.database ? randomUUID() : this.entry.state.id;
+  private readonly xid = `'${this.globalId}','${this.entry.participant}',${XA_FORMAT}`;
   /** Otherwise the id may be in use: a request that was sent twice must not roll back the work of the first one. */
   private hasStarted = false;
   private hasTimeout = false;

@@ -30,7 +30,6 @@ export class Side {
 
   /** Gives `work` a connection. What it does not commit is rolled back. */
   run<R>(signal: AbortSignal, work: (branch: Branch) => Promise<R>, isolation?: Isolation): Promise<R> {
-    // The server may not yet have ended the XA transaction with the attempt's own id.
     const state = Object.assign(new Fate(this.cluster, newId(Date.now())), { step: this.step });
     let branch: Branch | undefined;
     const whole = async () => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use triumvir_client::{StepAttempt, TxnId};
+use triumvir_client::StepAttempt;
 use triumvir_wire::v1;
 
 use super::{Marker, Markers, Table};
@@ -45,12 +45,8 @@ impl StepTable {
         Ok(Self { table, kind })
     }
 
-    pub(crate) async fn begin(
-        &self,
-        txn: TxnId,
-        isolation: Option<Isolation>,
-    ) -> Result<Branch, Error> {
-        self.table.begin(txn, isolation).await
+    pub(crate) async fn begin(&self, isolation: Option<Isolation>) -> Result<Branch, Error> {
+        self.table.begin(isolation).await
     }
 
     /// Commits the branch with the marker. After an error, only [`Self::read`] can tell the outcome.

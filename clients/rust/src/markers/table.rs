@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use triumvir_client::{TxnId, draw_txn};
+use triumvir_client::draw_txn;
 use triumvir_wire::v1;
 
 use super::{Markers, template};
@@ -48,14 +48,12 @@ impl Table {
         )
     }
 
-    pub(super) async fn begin(
-        &self,
-        txn: TxnId,
-        isolation: Option<Isolation>,
-    ) -> Result<Branch, Error> {
+    pub(super) async fn begin(&self, isolation: Option<Isolation>) -> Result<Branch, Error> {
         let terms = Terms {
             name: self.markers.database.clone(),
-            txn,
+            // The steps of a run share their attempt's id. A replica with parallel appliers can fail if an XA id commits twice,
+            // and in PostgreSQL the commit of an earlier step would look like one by the work.
+            txn: draw_txn(),
             isolation,
             idle_max: self.idle_max,
         };
@@ -68,7 +66,7 @@ impl Table {
             Server::Postgres => Isolation::ReadCommitted,
             Server::MySql => Isolation::RepeatableRead,
         };
-        self.begin(draw_txn(), Some(level)).await
+        self.begin(Some(level)).await
     }
 
     /// Commits the branch with a marker.
@@ -132,7 +130,7 @@ impl Table {
 
     async fn delete(&self, before_millis: u64, level: Isolation) -> Result<bool, Error> {
         let values = [("before_millis", &*before_millis.to_string())];
-        let mut branch = self.begin(draw_txn(), Some(level)).await?;
+        let mut branch = self.begin(Some(level)).await?;
         let look = self.fill(&self.sql.has_expired, &values)?;
         if branch.query(&look).await?.is_none() {
             branch.roll_back().await;

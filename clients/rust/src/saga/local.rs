@@ -51,8 +51,9 @@ impl Local {
             if let Some(why) = &local.close {
                 return Err(refusal(why.clone()));
             }
-            let branch = table.begin(claimed.txn(), self.isolation).await?;
-            let attempt = Attempt::of_local_step(cluster.clone(), branch, claimed.number());
+            let branch = table.begin(self.isolation).await?;
+            let (id, number) = (claimed.txn(), claimed.number());
+            let attempt = Attempt::of_local_step(cluster.clone(), id, number, branch);
             let (value, done) = attempt.run(|tx| marker_value(claimed, work(tx))).await?;
             Ok((value.ok_or(Error::AlreadyDone)?, done))
         };

@@ -124,8 +124,13 @@ impl Attempt {
         Self::new(cluster, (id, id), number, number == 1, false)
     }
 
-    pub(crate) fn of_local_step(cluster: Arc<Cluster>, branch: Branch, number: u32) -> Arc<Self> {
-        let attempt = Self::of_step(cluster, branch.terms.txn, number);
+    pub(crate) fn of_local_step(
+        cluster: Arc<Cluster>,
+        id: TxnId,
+        number: u32,
+        branch: Branch,
+    ) -> Arc<Self> {
+        let attempt = Self::of_step(cluster, id, number);
         lock(&attempt.used).drivers.push(branch.classify);
         *lock(&attempt.open) = Some(Open {
             is_local: true,

@@ -145,7 +145,10 @@ pub(crate) async fn one_attempt_runs_through_local_steps<L: Library>() -> Result
             L::send(&tx, &shop.stock, &shop.addition(10)).await?;
             match &*step.input {
                 "refuses" => return Err(step.refuse("no")),
-                "fails" if step.number() == 1 => bail!("once"),
+                // After a failed statement, the commit of the step before must not count as one by the work.
+                "fails" if step.number() == 1 => {
+                    L::send(&tx, &shop.stock, "select nothing").await?;
+                }
                 "ends" => step.end(),
                 "is slow" => {
                     while shop

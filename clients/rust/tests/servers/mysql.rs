@@ -60,6 +60,29 @@ async fn a_local_step_that_ends_its_transaction_gets_no_marker() -> Result<()> {
     Ok(())
 }
 
+/// The name keeps this test away from Galera, which has no XA.
+#[tokio::test]
+async fn no_local_step_has_the_xa_id_of_its_attempt() -> Result<()> {
+    let (server, shop) = Shop::<MySqlPool>::for_local_steps().await?;
+    let saga = shop
+        .triumvir
+        .saga::<String>(&shop.table)
+        .local("add", &shop.stock, async |tx, step| {
+            assert_eq!(tx.id(), step.txn());
+            // The server refuses to start an id that is in use.
+            let xid = format!("'{}','stock',1414943281", step.txn());
+            let probe = format!("XA START {xid}; XA END {xid}; XA ROLLBACK {xid}");
+            shop.auditors[1].send_alone(&probe).await?;
+            MySqlPool::send(&tx, &shop.stock, &shop.addition(1)).await
+        })
+        .with(|step| step.attempts(1));
+    run(&server, &saga, &[""]).await?;
+    let ended = shop.saga("0").await?;
+    assert_eq!(ended.state(), SagaState::Done, "{ended:?}");
+    assert_eq!(shop.counters().await?, [0, 1]);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_local_step_is_retried_after_a_deadlock() -> Result<()> {
     let (server, shop) = Shop::<MySqlPool>::for_local_steps().await?;
