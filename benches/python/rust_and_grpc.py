@@ -42,7 +42,6 @@ class Shop:
         self.urls = {name: server.addresses(name, server.port)[0] for name, server in self.servers.items()}
         self.arguments = list(chain(*self.urls.items()))
         self.replicas = Replicas(lab, "replicas", binary, self.urls)
-        self.replicas.wait_offers()
 
     def at_both(self, query: str) -> list[list[int]]:
         return [server.sql(name, query) for name, server in self.servers.items()]

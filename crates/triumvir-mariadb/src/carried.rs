@@ -10,7 +10,6 @@ use triumvir_adapter::database::{self, Server as _, Sighting};
 use triumvir_participant::{Carrier, ResourceError, Taken, TxnId};
 use triumvir_protocol::{Decision, Fate, HorizonNotice, Voters};
 use triumvir_wire::document::carried::{MARIADB_IS_DURABLE, mariadb_lock};
-use triumvir_wire::v1::CarriedOffer;
 
 use crate::adapter::MariadbAdapter;
 use crate::branches::Seen;
@@ -50,7 +49,7 @@ impl MariadbAdapter {
     }
 
     /// The inner error says which condition does not hold.
-    async fn try_offer(&self, lock: i64) -> Result<Result<CarriedOffer, String>, DatabaseError> {
+    async fn try_offer(&self, lock: i64) -> Result<Result<(), String>, DatabaseError> {
         // Only MariaDB reads the comment.
         let query = format!("SELECT COALESCE(/*M! {MARIADB_IS_DURABLE}, */ NULL)");
         match self.ask::<Option<bool>>(&query).await?.pop().flatten() {
@@ -79,7 +78,7 @@ impl MariadbAdapter {
             ))
             .await?;
         *kept = Some(connection);
-        Ok(Ok(CarriedOffer::default()))
+        Ok(Ok(()))
     }
 
     /// Succeeds when no session has the lock.
@@ -142,7 +141,7 @@ impl MariadbAdapter {
 
 #[triumvir_participant::async_trait]
 impl Carrier for MariadbAdapter {
-    async fn offer(&self, lock: i64) -> Result<CarriedOffer, String> {
+    async fn offer(&self, lock: i64) -> Result<(), String> {
         self.try_offer(lock)
             .await
             .map_err(|error| error.to_string())?

@@ -387,6 +387,8 @@ rules! {
     run_forgotten,
     /// S43: an operator's skip chooses another step than the one which a lost run may have done.
     skip_leaves_run,
+    /// S43: an operator's skip undoes a saga without the steps that a lost run may have done.
+    skip_undoes_run,
     /// S43: an operator moves a saga to a plan without the steps that a lost run may have done.
     move_leaves_run,
     /// S44: a run's report that is sent again moves its saga again.

@@ -99,7 +99,7 @@ async fn a_cancel_walks_through_a_lost_run() -> anyhow::Result<()> {
         &system,
         &[
             ("show order/1", 0, "may have run ahead to"),
-            (skip, 5, "may still finish it"),
+            (skip, 5, "has run ahead from it"),
         ],
     )
     .await?;

@@ -10,7 +10,7 @@ import (
 const (
 	// An offer is asked for again after this time. That also renews the cluster's clock, before a transaction has to.
 	offerFor = 30 * time.Second
-	// The reason why there is no offer is used for so long.
+	// The reason why there is no offer is used for so long. The time doubles with each refusal, up to offerFor.
 	refusalFor = time.Second
 )
 
@@ -43,8 +43,9 @@ type Offers struct {
 // A standing is what is known about the votes of one database.
 type standing struct {
 	offer    *Offer
-	why      string    // why there is none. A cluster of an earlier version does not say
-	due      time.Time // when the cluster is asked again
+	why      string        // why there is none. A cluster of an earlier version does not say
+	due      time.Time     // when the cluster is asked again
+	refused  time.Duration // for how long the last answer is used, if it is a refusal
 	isAsking bool
 }
 
@@ -64,10 +65,14 @@ func (o *Offers) change(participant string, f func(*standing)) {
 // Hear notes the cluster's offer, or why it makes none.
 func (o *Offers) Hear(participant string, offer *Offer, why string) {
 	o.change(participant, func(s *standing) {
-		if s.offer, s.why, s.due = offer, why, time.Now().Add(offerFor); why != "" {
-			s.due = time.Now().Add(refusalFor)
+		s.offer, s.why = offer, why
+		if why == "" {
+			s.refused, s.due = 0, time.Now().Add(offerFor)
+		} else {
+			s.refused = min(max(2*s.refused, refusalFor), offerFor)
+			s.due = time.Now().Add(s.refused)
 		}
-		o.isHeard = o.isHeard || offer != nil || why != ""
+		o.isHeard = offer != nil || why != ""
 	})
 }
 

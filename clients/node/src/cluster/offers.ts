@@ -2,7 +2,7 @@
 
 import { ignore } from "../common/waiting";
 
-// For so many milliseconds, an offer is used, and the reason why there is none.
+// For so many milliseconds, an offer is used, and the reason why there is none. That time doubles with each refusal.
 const [OFFER_FOR, REFUSAL_FOR] = [30_000, 1000];
 
 /** The cluster's statements with which the vote of a database is carried. */
@@ -23,15 +23,17 @@ export interface Offering {
 export class Offers {
   /** Whether the cluster knows the fields of carried votes. An earlier one refuses a request that has them. */
   isHeard = false;
-  /** By database, with the time at which the cluster is asked again. */
-  private readonly offerings = new Map<string, Offering & { due: number }>();
+  /** By database, with the time at which the cluster is asked again, and for how long a refusal is used. */
+  private readonly offerings = new Map<string, Offering & { due: number; refused: number }>();
 
   /** `ask` asks the cluster about a database, and passes the answer to `hear`. */
   constructor(private readonly ask: (participant: string) => Promise<void>) {}
 
   hear(participant: string, { carried, not_carried }: Offering): void {
-    const due = performance.now() + (not_carried ? REFUSAL_FOR : OFFER_FOR);
-    this.offerings.set(participant, { carried, not_carried, due });
+    const before = this.offerings.get(participant)?.refused ?? 0;
+    const refused = not_carried ? Math.min(2 * before || REFUSAL_FOR, OFFER_FOR) : 0;
+    const due = performance.now() + (refused || OFFER_FOR);
+    this.offerings.set(participant, { carried, not_carried, due, refused });
     this.isHeard = Boolean(carried || not_carried);
   }
 

@@ -100,10 +100,10 @@ fn violates(name: &str, bounds: Bounds, rule: Rule, property: &'static str) {
 }
 
 macro_rules! violations {
-    ($($test:ident:  [$($event:ident),*], $rule:ident => $property:expr;)*) => {
+    ($($test:ident: [$($event:ident),*], $rule:ident => $property:expr;)*) => {
         $(#[test]
         fn $test() {
-            let bounds = with( &[$(Event::$event),*]);
+            let bounds = with(&[$(Event::$event),*]);
             violates(stringify!($test), bounds, Rule::$rule, $property);
         })*
     };
@@ -121,32 +121,29 @@ violations! {
     v07_give_up_before_request: [], GiveUpBeforeRequest => AGREEMENT;
     v08_wait_for_record: [], WaitForRecord => AGREEMENT;
     v09_same_session: [], SameSession => AGREEMENT;
-    v12_report_after_commit: [], ReportAfterCommit => AGREEMENT;
-    v13_hold_stops_record: [Hold], HoldStopsRecord => WHOLE;
-    v13_hold_awaits_markers: [Hold], HoldAwaitsMarkers => WHOLE;
-    v14_end_session: [], EndSession => AGREEMENT;
-    v14_await_session_end: [], AwaitSessionEnd => AGREEMENT;
-    v16_take_over_unasked: [], TakeOverUnasked => FINISHES;
-    v17_write_before_answer: [Failover, Hold], WriteBeforeAnswer => WHOLE;
-    v18_tombstone: [], Tombstone => AGREEMENT;
-    v18_tombstone_before_forgotten: [Horizon], TombstoneBeforeForgotten => AGREEMENT;
-    v19_refusal_ends_work: [], RefusalEndsWork => FINISHES;
-    v20_keys_until_over: [], KeysUntilOver => AGREEMENT;
-    v20_keys_until_row_ends: [Horizon], KeysUntilRowEnds => AGREEMENT;
-    v21_orphan_checks_content: [Rival], OrphanChecksContent => AGREEMENT;
-    v21_orphan_spares_expired: [Restore], OrphanSparesExpired => AGREEMENT;
-    v22_rival_is_no_answer: [Rival], RivalIsNoAnswer => AGREEMENT;
-    v22_rival_spares_work: [Rival], RivalSparesWork => AGREEMENT;
-    v23_takeover_ignores_rival: [Rival], TakeoverIgnoresRival => RIVAL_STAYS;
-    v23_live_rival_stays: [Rival], LiveRivalStays => RIVAL_STAYS;
-    v24_committed_rival_stays: [Rival], CommittedRivalStays => RIVAL_STAYS;
-    v24_committed_rival_ends_work: [Rival], CommittedRivalEndsWork => FINISHES;
-    v25_join_spares_work: [Restore], JoinSparesWork => AGREEMENT;
-    v26_join_drops_lock: [Restore], JoinDropsLock => AGREEMENT;
-    v26_drop_before_list: [RestoreBelowId], DropBeforeList => AGREEMENT;
-    v27_join_checks_bound: [RestoreBelowId], JoinChecksBound => AGREEMENT;
-    v27_work_before_markers: [RestoreBelowId], WorkBeforeMarkers => AGREEMENT;
-    v28_settled_counts_work: [Restore], SettledCountsWork => AGREEMENT;
-    v28_settled_counts_takeover: [Restore], SettledCountsTakeover => AGREEMENT;
-    v28_write_before_settled: [Failover, Restore], WriteBeforeSettled => AGREEMENT;
+    v10_report_after_commit: [], ReportAfterCommit => AGREEMENT;
+    v11_hold_stops_record: [Hold], HoldStopsRecord => WHOLE;
+    v11_hold_awaits_markers: [Hold], HoldAwaitsMarkers => WHOLE;
+    v12_end_session: [], EndSession => AGREEMENT;
+    v12_await_session_end: [], AwaitSessionEnd => AGREEMENT;
+    v13_take_over_unasked: [], TakeOverUnasked => FINISHES;
+    v14_tombstone: [], Tombstone => AGREEMENT;
+    v14_tombstone_before_forgotten: [Horizon], TombstoneBeforeForgotten => AGREEMENT;
+    v15_refusal_ends_work: [], RefusalEndsWork => FINISHES;
+    v16_keys_until_over: [], KeysUntilOver => AGREEMENT;
+    v17_orphan_checks_content: [Rival], OrphanChecksContent => AGREEMENT;
+    v17_orphan_spares_expired: [Restore], OrphanSparesExpired => AGREEMENT;
+    v18_rival_is_no_answer: [Rival], RivalIsNoAnswer => AGREEMENT;
+    v18_rival_spares_work: [Rival], RivalSparesWork => AGREEMENT;
+    v19_takeover_ignores_rival: [Rival], TakeoverIgnoresRival => RIVAL_STAYS;
+    v19_live_rival_stays: [Rival], LiveRivalStays => RIVAL_STAYS;
+    v20_committed_rival_stays: [Rival], CommittedRivalStays => RIVAL_STAYS;
+    v20_committed_rival_ends_work: [Rival], CommittedRivalEndsWork => FINISHES;
+    v21_join_spares_work: [Restore], JoinSparesWork => AGREEMENT;
+    v22_join_drops_lock: [Restore], JoinDropsLock => AGREEMENT;
+    v22_drop_before_list: [RestoreBelowId], DropBeforeList => AGREEMENT;
+    v23_join_checks_bound: [RestoreBelowId], JoinChecksBound => AGREEMENT;
+    v23_work_before_markers: [RestoreBelowId], WorkBeforeMarkers => AGREEMENT;
+    v24_settled_counts_work: [Restore], SettledCountsWork => AGREEMENT;
+    v24_settled_counts_takeover: [Restore], SettledCountsTakeover => AGREEMENT;
 }

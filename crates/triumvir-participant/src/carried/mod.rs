@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use triumvir_protocol::{Fate, HorizonNotice, TxnId, Voters};
-use triumvir_wire::v1;
 
 pub(crate) use self::offers::{OfferState, Offers};
 pub(crate) use self::watch::LIST_EVERY;
@@ -20,7 +19,7 @@ use crate::{ResourceError, Write};
 #[tonic::async_trait]
 pub trait Carrier: Debug + Send + Sync {
     /// Takes the lock with this number, or makes sure that it is still held. The error says why there is no offer.
-    async fn offer(&self, lock: i64) -> Result<v1::CarriedOffer, String>;
+    async fn offer(&self, lock: i64) -> Result<(), String>;
 
     /// Succeeds when nobody has that lock any more.
     async fn withdraw(&self, lock: i64) -> Result<(), ResourceError>;

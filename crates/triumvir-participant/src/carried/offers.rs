@@ -127,7 +127,7 @@ impl Offers {
             );
         }
         let lock = *lock.get_or_insert_with(|| rand::random_range(1..i64::MAX));
-        let offer = self.carrier.offer(lock).await?;
+        self.carrier.offer(lock).await?;
         state.quiet.send_replace(None);
         if !self.were_made() {
             let written = context
@@ -139,7 +139,7 @@ impl Offers {
         self.publish(v1::CarriedOffer {
             lock,
             restored: ids::horizon_bytes(bound),
-            ..offer
+            why_not: String::new(),
         });
         Ok(())
     }

@@ -409,8 +409,9 @@ impl Saga {
             ..Then::default()
         };
         let is_checked = !skip.force && !self.restored && !rules.skip_beside_attempt();
-        let leaves_run =
-            then.goto.is_some() && !self.reached().is_empty() && !rules.skip_leaves_run();
+        let turns_away = then.goto.is_some() && !rules.skip_leaves_run()
+            || skip.result.is_none() && !rules.skip_undoes_run();
+        let leaves_run = turns_away && !self.reached().is_empty();
         match skip.result {
             _ if self.attempt.is_some() => return Err(Refusal::Undecided),
             _ if is_checked && (leaves_run || self.has_stray_attempt(now)) => {

@@ -277,7 +277,7 @@ pub enum Refusal {
     CallWithParts,
     /// A call or a local step could take effect after the skip.
     #[error(
-        "a worker has lost an attempt at this step, and may still finish it. Cancel the saga instead. Or end the workers that `triumvir saga show` names, look at your data again, and skip with `--force`"
+        "a worker has lost an attempt at this step, and may still finish it, or has run ahead from it. Cancel the saga instead. Or end the workers that `triumvir saga show` names, look at your data again, and skip with `--force`"
     )]
     StrayAttempt,
     /// An attempt of the lost cluster may still commit.

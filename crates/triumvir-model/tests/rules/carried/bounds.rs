@@ -27,62 +27,56 @@ pub(crate) enum Rule {
     WaitForRecord,
     /// Rule 9: it commits only on the session that has prepared.
     SameSession,
-    /// Rule 12: the application reports the commit after a commit of a branch has succeeded, or on the cluster's word.
+    /// Rule 10: the application reports the commit after a commit of a branch has succeeded, or on the cluster's word.
     ReportAfterCommit,
-    /// Rule 13: the leader records no PreCommit during a hold.
+    /// Rule 11: the leader records no PreCommit during a hold.
     HoldStopsRecord,
-    /// Rule 13: a hold begins only when the holders have reported all earlier commits.
+    /// Rule 11: a hold begins only when the holders have reported all earlier commits.
     HoldAwaitsMarkers,
-    /// Rule 14: a holder ends the application's session before it takes a branch over.
+    /// Rule 12: a holder ends the application's session before it takes a branch over.
     EndSession,
-    /// Rule 14: it looks at the branch only when that session is gone.
+    /// Rule 12: it looks at the branch only when that session is gone.
     AwaitSessionEnd,
-    /// Rule 16: a holder takes over old prepared work also while no replica answers.
+    /// Rule 13: a holder takes over old prepared work also while no replica answers.
     TakeOverUnasked,
-    /// Rule 17: it writes to the journal before it reports a marker, because a new standby server may lack that commit.
-    WriteBeforeAnswer,
-    /// Rule 18: except to an unproved request, it answers NO only after it has committed a tombstone under the marker's key.
+    /// Rule 14: except to an unproved request, it answers NO only after it has committed a tombstone under the marker's key.
     Tombstone,
-    /// Rule 18: the same holds for FORGOTTEN, because a branch without a row may be open and committed.
+    /// Rule 14: the same holds for FORGOTTEN, because a branch without a row may be open and committed.
     TombstoneBeforeForgotten,
-    /// Rule 19: it rolls back prepared work whose row in the journal says aborted, without asking the cluster.
+    /// Rule 15: it rolls back prepared work whose row in the journal says aborted, without asking the cluster.
     RefusalEndsWork,
-    /// Rule 20: it deletes markers and tombstones only when the id is over.
+    /// Rule 16: it deletes markers and tombstones only when the id is over.
     KeysUntilOver,
-    /// Rule 20: it also keeps them while the journal has a live row.
-    KeysUntilRowEnds,
-    /// Rule 21: the search for orphans commits only if the cluster says that this content is committed.
+    /// Rule 17: the search for orphans commits only if the cluster says that this content is committed.
     OrphanChecksContent,
-    /// Rule 21: it rolls back only if the cluster has recorded abort, and not on the answer *expired*.
+    /// Rule 17: it rolls back only if the cluster has recorded abort, and not on the answer *expired*.
     OrphanSparesExpired,
-    /// Rule 22: a live or aborted row of other content is no reason to answer NO. An aborted one counts as no row.
+    /// Rule 18: a live or aborted row of other content is no reason to answer NO. An aborted one counts as no row.
     RivalIsNoAnswer,
-    /// Rule 22: a holder that refuses other content does not roll back the carried work.
+    /// Rule 18: a holder that refuses other content does not roll back the carried work.
     RivalSparesWork,
-    /// Rule 23: while a takeover runs, the holder ignores the requests for other content.
+    /// Rule 19: while a takeover runs, the holder ignores the requests for other content.
     TakeoverIgnoresRival,
-    /// Rule 23: while a branch of other content is live, it ignores the requests for the carried content.
+    /// Rule 19: while a branch of other content is live, it ignores the requests for the carried content.
     LiveRivalStays,
-    /// Rule 24: it never replaces the row of other content that has committed, and a database never votes READ.
+    /// Rule 20: it never replaces the row of other content that has committed, and a database never votes READ.
     CommittedRivalStays,
-    /// Rule 24: that row proves that the carried content is aborted, so the holder answers NO and rolls the work back.
+    /// Rule 20: that row proves that the carried content is aborted, so the holder answers NO and rolls the work back.
     CommittedRivalEndsWork,
-    /// Rule 25: a holder that joins a restored cluster does not roll back carried work that has no row.
+    /// Rule 21: a holder that joins a restored cluster does not roll back carried work that has no row.
     JoinSparesWork,
-    /// Rule 26: it drops the lock that the applications of the former cluster look for.
+    /// Rule 22: it drops the lock that the applications of the former cluster look for.
     JoinDropsLock,
-    /// Rule 26: it does so before it lists anything.
+    /// Rule 22: it does so before it lists anything.
     DropBeforeList,
-    /// Rule 27: it does not join with prepared work or a committed marker above the bound.
+    /// Rule 23: it does not join with prepared work or a committed marker above the bound.
     JoinChecksBound,
-    /// Rule 27: it lists the prepared work before the markers.
+    /// Rule 23: it lists the prepared work before the markers.
     WorkBeforeMarkers,
-    /// Rule 28: its word that nothing is in doubt counts prepared work that has no row.
+    /// Rule 24: its word that nothing is in doubt counts prepared work that has no row.
     SettledCountsWork,
-    /// Rule 28: that word also counts a takeover that has not yet written its row.
+    /// Rule 24: that word also counts a takeover that has not yet written its row.
     SettledCountsTakeover,
-    /// Rule 28: the holder commits a write between its look and that word.
-    WriteBeforeSettled,
 }
 
 /// What can happen beside lost sessions, lost messages, and changes of the holder.

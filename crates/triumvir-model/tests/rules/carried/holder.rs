@@ -250,7 +250,7 @@ impl Bounds {
             }
             _ => {
                 when(is_over || self.breaks(Rule::KeysUntilOver))?;
-                when(!site.row.is_live() || self.breaks(Rule::KeysUntilRowEnds))?;
+                when(!site.row.is_live())?;
                 when(site.key != Key::Free)?;
                 (site.key, site.unconfirmed) = (Key::Free, Unconfirmed::Nothing);
             }

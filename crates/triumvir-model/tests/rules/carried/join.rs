@@ -53,9 +53,7 @@ impl Bounds {
         when(self.has(Event::Restore) && site.has_joined && !site.row.is_live())?;
         when(site.work != Work::Prepared || self.breaks(Rule::SettledCountsWork))?;
         when(site.seen.is_none() || self.breaks(Rule::SettledCountsTakeover))?;
-        if !self.breaks(Rule::WriteBeforeSettled) {
-            site.unconfirmed = Unconfirmed::Nothing;
-        }
+        site.unconfirmed = Unconfirmed::Nothing;
         site.sent.settled = true;
         Some(())
     }

@@ -33,13 +33,7 @@ impl Bounds {
                 promised: 0,
                 accepted: 0,
             }),
-            (Act::WritesRow, Some(Seen::Marker)) => {
-                let unconfirmed = site.unconfirmed;
-                site.end_row(Commit);
-                if self.breaks(Rule::WriteBeforeAnswer) {
-                    (site.row, site.unconfirmed) = (Row::Absent, unconfirmed);
-                }
-            }
+            (Act::WritesRow, Some(Seen::Marker)) => site.end_row(Commit),
             (Act::WritesTombstone, Some(Seen::Nothing)) => self.refuse(site),
             _ => return None,
         }

@@ -65,6 +65,8 @@ enum Event {
     Skips {
         to_last: bool,
     },
+    /// The operator has found no work of the current step, which may have written only its marker.
+    SkipsAsRefused,
     /// To a plan without the third step.
     Moves,
 }
@@ -120,6 +122,18 @@ impl Run {
     }
 }
 
+fn unforced(step: Arc<str>, result: Option<Arc<str>>, goto: Option<Goto>) -> Skip {
+    Skip {
+        step,
+        undo: false,
+        result,
+        because: "".into(),
+        force: false,
+        repeats: 0,
+        goto,
+    }
+}
+
 impl State {
     fn saga(&self) -> &Saga {
         self.log.sagas().get(&name()).expect("it has started")
@@ -145,15 +159,15 @@ impl State {
         };
         let last = Goto::Step(STEPS[3].into());
         let goto = to_last.then_some(last).filter(|_| *step != *STEPS[3]);
-        let skip = Skip {
-            step,
-            undo: false,
-            result,
-            because: "".into(),
-            force: false,
-            repeats: 0,
-            goto,
-        };
+        self.record(SagaRecord::Skip(name(), unforced(step, result, goto)))
+    }
+
+    /// Only with a lost run: that the named step has no effect is the operator's word, but the later ones are not.
+    fn skip_as_refused(&mut self) -> Option<()> {
+        let saga = self.saga();
+        let step = saga.current().filter(|_| !saga.reached().is_empty())?;
+        let skip = unforced(step.name.clone(), None, None);
+        self.effects.retain(|(step, _)| *step != skip.step);
         self.record(SagaRecord::Skip(name(), skip))
     }
 
@@ -239,6 +253,7 @@ impl Model for Run {
             (allows(Trouble::Terminate), Event::Terminates),
             (allows(Trouble::Skip), Event::Skips { to_last: false }),
             (allows(Trouble::Skip), Event::Skips { to_last: true }),
+            (allows(Trouble::Skip), Event::SkipsAsRefused),
             (
                 allows(Trouble::Move) && saga.steps().len() == STEPS.len(),
                 Event::Moves,
@@ -274,6 +289,7 @@ impl Model for Run {
             Event::Cancels => state.record(SagaRecord::Cancel(name()))?,
             Event::Terminates => state.record(SagaRecord::Terminate(name(), "".into()))?,
             Event::Skips { to_last } => state.skip(to_last)?,
+            Event::SkipsAsRefused => state.skip_as_refused()?,
             Event::Moves => {
                 let (kind, plan) = ("order".into(), self.plan(2));
                 state.record(SagaRecord::Declare {
@@ -376,6 +392,7 @@ mutants! {
     s41_run_forgotten_pivot: run_forgotten, cancels(Some(2)), PIVOT;
     s41_run_forgotten_terminated: run_forgotten, operators(), NAMED;
     s43_skip_leaves_run: skip_leaves_run, operators(), ORDER;
+    s43_skip_undoes_run: skip_undoes_run, operators(), RECORDED;
     s43_move_leaves_run: move_leaves_run, operators(), ORDER;
     s44_run_passed_twice: run_passed_twice, cancels(None), RECORDED;
 }

@@ -97,7 +97,6 @@ impl Sessions {
             .offer
             .as_ref()
             .ok_or("its adapter has a data directory, or is of an earlier version")?;
-
         if offer.lock == 0 {
             return Err(tidy(&offer.why_not));
         }

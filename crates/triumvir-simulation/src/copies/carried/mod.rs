@@ -13,9 +13,9 @@ pub(super) use self::resource::Carrying;
 pub(crate) use self::session::{Database, Session};
 use super::server::{Server, State};
 
-/// Breaks rule 14 of carried votes: a takeover leaves the application's session alone.
+/// Breaks rule 12 of carried votes: a takeover leaves the application's session alone.
 const SPARE_SESSION: &str = "spare_session";
-/// Breaks rule 18: a takeover that finds nothing inserts no tombstone.
+/// Breaks rule 14: a takeover that finds nothing inserts no tombstone.
 const SKIP_TOMBSTONE: &str = "skip_tombstone";
 
 /// The switches of the simulated resource.

@@ -1,5 +1,5 @@
-//! A resource that takes carried branches over, with the steps of the adapter for MariaDB. It
-//! leaves all other branches to the usual simulated resource.
+//! A resource that takes carried branches over, with the steps of the adapter for MariaDB. It leaves all other branches to
+//! the usual simulated resource.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,7 +14,6 @@ use triumvir_participant::{
     Resource, ResourceError, Taken, TxnId, Write, async_trait,
 };
 use triumvir_protocol::{Fate, HorizonNotice, Voters};
-use triumvir_wire::v1::CarriedOffer;
 
 use super::{Owner, SKIP_TOMBSTONE, SPARE_SESSION};
 use crate::copies::resource::{AGAIN, Adapter};
@@ -37,7 +36,6 @@ struct Holder {
     node: NodeId,
     /// The session with the lock of the journal.
     term: u64,
-
     /// The carried branches that are taken over, and have not ended.
     live: Mutex<BTreeSet<TxnId>>,
     /// The connection with the lock that applications look for.
@@ -165,7 +163,7 @@ impl Holder {
 
 #[async_trait]
 impl Carrier for Holder {
-    async fn offer(&self, number: i64) -> Result<CarriedOffer, String> {
+    async fn offer(&self, number: i64) -> Result<(), String> {
         let kept = lock(&self.offered).take();
         let connection = kept.unwrap_or_else(|| self.server.connect(self.node));
         let (session, term) = (connection.session, self.term);
@@ -185,7 +183,7 @@ impl Carrier for Holder {
         let taken = self.ask_on(&connection, Statement::Other, take).await;
         taken.map_err(|error| error.to_string())?;
         *lock(&self.offered) = Some(connection);
-        Ok(CarriedOffer::default())
+        Ok(())
     }
 
     async fn withdraw(&self, number: i64) -> Result<(), ResourceError> {

@@ -10,7 +10,7 @@ from typing import Any
 
 # After so many seconds, an offer is asked for again. That also reads the cluster's clock, before a transaction has to.
 OFFER_SECONDS = 30.0
-# For so many seconds, the reason why MariaDB has no offer is used.
+# For so many seconds, the reason why there is no offer is used. The time doubles with each refusal.
 REFUSAL_SECONDS = 1.0
 
 
@@ -32,11 +32,13 @@ class Standing:
         self.offer: Offer | str = ""
         """The statements, or why there are none. A cluster of an earlier version does not say that."""
         self._due = -math.inf
+        self._refused = 0.0
 
     def hear(self, said: Mapping[str, Any]) -> None:
         carried, why = said.get("carried"), said.get("not_carried") or ""
         self.offer = Offer(*(carried[field.name] for field in fields(Offer))) if carried else why
-        self._due = time.monotonic() + (REFUSAL_SECONDS if why and said["kind"] == "mariadb" else OFFER_SECONDS)
+        self._refused = min(2 * self._refused or REFUSAL_SECONDS, OFFER_SECONDS) if why else 0.0
+        self._due = time.monotonic() + (self._refused or OFFER_SECONDS)
 
     def begin_asking(self) -> bool:
         """Returns whether it is time to ask the cluster. If so, the caller must do that."""

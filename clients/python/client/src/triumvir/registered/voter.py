@@ -47,13 +47,16 @@ class Voter:
     def let_go(self) -> Steps[None]:
         """No statement begins after this. One that is still running gives its connection back when it ends."""
         held = self.held
-        if held.mutex.locked():
+        if held.mutex.acquire(blocking=False):
+            held.is_abandoned = True
+            held.mutex.release()
+        else:
             self._is_late = True
             abandoned.add(self.name, held.number)
             # Not every driver shows its socket.
             with suppress(Exception):
                 opening.shut_down(held.driver_connection())
-        held.is_abandoned = True
+            held.is_abandoned = True
         yield from self._give_back()
 
     def _vote(self) -> Steps[None]:
