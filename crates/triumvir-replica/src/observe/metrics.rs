@@ -33,6 +33,9 @@ const BYTES: &[f64] = &[
     256.0, 1024.0, 4096.0, 16384.0, 65536.0, 262144.0, 1048576.0, 8388608.0,
 ];
 
+/// How long the samples of the histograms wait until they are counted in their buckets.
+const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+
 static PROMETHEUS: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
 static RECORDER: OnceLock<PrometheusRecorder> = OnceLock::new();
 
@@ -66,12 +69,27 @@ fn try_install() -> Option<PrometheusHandle> {
             super::catalogue::describe();
             super::concerns::create_metrics();
             failed_total(PARTICIPANT_DOWN).increment(0);
+            start_upkeep(recorder.handle());
             Some(recorder.handle())
         }
         Err(error) => {
             tracing::warn!(%error, "another metrics recorder is installed already");
             None
         }
+    }
+}
+
+/// The recorder keeps each sample until an upkeep. So a process that nobody scrapes would grow with every transaction.
+fn start_upkeep(handle: PrometheusHandle) {
+    let thread = std::thread::Builder::new().name("metrics".to_owned());
+    let started = thread.spawn(move || {
+        loop {
+            std::thread::sleep(UPKEEP_EVERY);
+            handle.run_upkeep();
+        }
+    });
+    if let Err(error) = started {
+        tracing::warn!(%error, "cannot start the upkeep of the metrics; scrape them to bound their memory");
     }
 }
 
