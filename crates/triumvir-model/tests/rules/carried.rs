@@ -68,6 +68,11 @@ fn also_with_a_failover_a_clone_and_a_hold() {
 }
 
 #[test]
+fn also_with_an_application_on_a_former_primary() {
+    sound(with(&[Event::FormerPrimary]));
+}
+
+#[test]
 fn also_with_other_content_and_the_horizon() {
     sound(with(&[Event::Rival]));
     sound(with(&[Event::Horizon]));
@@ -114,6 +119,7 @@ violations! {
     v02_clean_prepare: [], CleanPrepare => AGREEMENT;
     v03_see_lock: [Clone], SeeLock => AGREEMENT;
     v03_lock_after_prepare: [Restore], LockAfterPrepare => AGREEMENT;
+    v03_current_lock: [FormerPrimary], CurrentLock => AGREEMENT;
     v04_vote_without_standby: [Failover], VoteWithoutStandby => AGREEMENT;
     v04_commit_without_standby: [Failover], CommitWithoutStandby => AGREEMENT;
     v05_one_request: [], OneRequest => AGREEMENT;

@@ -27,6 +27,7 @@ pub(crate) enum Statement {
     Prepares,
     PreparesUnconfirmed,
     PreparesInClone,
+    PreparesInFormerPrimary,
     FailsToPrepare,
     SeesLock,
     Commits,
@@ -36,11 +37,12 @@ pub(crate) enum Statement {
     FailsOver,
 }
 
-pub(crate) const STATEMENTS: [Statement; 11] = [
+pub(crate) const STATEMENTS: [Statement; 12] = [
     Statement::InsertsMarker,
     Statement::Prepares,
     Statement::PreparesUnconfirmed,
     Statement::PreparesInClone,
+    Statement::PreparesInFormerPrimary,
     Statement::FailsToPrepare,
     Statement::SeesLock,
     Statement::Commits,
@@ -88,6 +90,7 @@ impl Bounds {
             | Statement::Prepares
             | Statement::PreparesUnconfirmed
             | Statement::PreparesInClone
+            | Statement::PreparesInFormerPrimary
             | Statement::FailsToPrepare => self.prepare(state, at, step)?,
             Statement::SeesLock => self.see_lock(state, at)?,
             Statement::Commits => self.commit(state, at, true)?,
@@ -122,6 +125,12 @@ impl Bounds {
                 site.end_session();
                 vote = Vote::Proved;
                 self.breaks(Rule::SeeLock)
+            }
+            Statement::PreparesInFormerPrimary => {
+                when(self.has(Event::FormerPrimary) && !site.holds_key)?;
+                site.end_session();
+                (vote, state.application.has_former_lock) = (Vote::Proved, true);
+                true
             }
             Statement::FailsToPrepare => {
                 when(site.holds_key)?;

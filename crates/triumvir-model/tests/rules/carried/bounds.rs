@@ -13,6 +13,8 @@ pub(crate) enum Rule {
     SeeLock,
     /// Rule 3: it looks for that lock after the PREPARE.
     LockAfterPrepare,
+    /// Rule 3: the leader counts the vote only if that is the lock of the present holder.
+    CurrentLock,
     /// Rule 4: the statements of a proved vote assert that the database has no synchronous standby server.
     VoteWithoutStandby,
     /// Rule 4: so does the commit.
@@ -86,6 +88,8 @@ pub(crate) enum Event {
     Failover,
     /// The application works in a clone of a database.
     Clone,
+    /// It works in a former primary, where a session of an earlier holder still has its lock.
+    FormerPrimary,
     /// The horizon passes the id.
     Horizon,
     Hold,

@@ -79,7 +79,9 @@ impl Bounds {
     }
 
     fn has_votes(&self, state: &State) -> bool {
-        state.application.has_sent_proved || self.all(state, |site| site.sent.yes)
+        let own = state.application;
+        let are_current = !own.has_former_lock || self.breaks(Rule::CurrentLock);
+        own.has_sent_proved && are_current || self.all(state, |site| site.sent.yes)
     }
 
     fn record_ballot(&self, state: &mut State, ballot: Ballot, at: usize) -> Option<()> {

@@ -139,6 +139,8 @@ pub(crate) struct Application {
     pub(crate) has_sent_proved: bool,
     /// Whether it has sent the request on which the leader asks the holders for their votes.
     pub(crate) has_sent_unproved: bool,
+    /// Whether one of the locks that it has seen is that of an earlier holder.
+    pub(crate) has_former_lock: bool,
     pub(crate) has_given_up: bool,
     /// Whether it has reported the commit without the cluster's word.
     pub(crate) has_reported: bool,
