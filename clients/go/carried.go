@@ -34,6 +34,7 @@ type votes struct {
 
 type carriedVotes struct {
 	Voters string `json:"voters"`
+	Locks  string `json:"locks"`
 	Proved bool   `json:"proved"`
 }
 
@@ -47,9 +48,10 @@ func (t *Transaction) vote(ctx context.Context) ([]branch.Voter, error) {
 		}
 		return nil, t.prepare(ctx)
 	}
-	digits := make([]string, 0, votersMax)
+	digits, locks := make([]string, 0, votersMax), make([]string, 0, votersMax)
 	for _, voter := range voters {
-		digits, t.parts[voter.Participant] = append(digits, voter.Offer.Voter), preparedFields
+		digits, locks = append(digits, voter.Offer.Voter), append(locks, voter.Offer.Lock)
+		t.parts[voter.Participant] = preparedFields
 	}
 	slices.Sort(digits)
 	all, independent := strings.Join(digits, ""), branch.Independent(ctx)
@@ -62,7 +64,8 @@ func (t *Transaction) vote(ctx context.Context) ([]branch.Voter, error) {
 			t.votes.NotCarried = voter.Participant + ": " + voter.Unproved
 		}
 	}
-	if t.votes.Carried = (&carriedVotes{all, t.votes.NotCarried == ""}); !t.votes.Carried.Proved {
+	t.votes.Carried = &carriedVotes{all, strings.Join(locks, ","), t.votes.NotCarried == ""}
+	if !t.votes.Carried.Proved {
 		t.closeBranches(ctx)
 		return nil, nil
 	}

@@ -59,10 +59,7 @@ async fn sell(
             fill(&offer.vote)
         ))
         .await?;
-    let votes = CarriedVotes {
-        voters: offer.voter.clone(),
-        proved: true,
-    };
+    let votes = CarriedVotes::new([&offer], true);
     let request = system
         .client
         .transaction()

@@ -155,7 +155,7 @@ func (b *ballot) describe(name string) map[string]any {
 	const values = " {txn} {voters}"
 	offer := map[string]any{
 		"voter": fmt.Sprintf("%03d", 9-number), "vote": []string{"vote" + values, "more"}, "unproved": "1231",
-		"commit": []string{"assert", "commit" + values},
+		"commit": []string{"assert", "commit" + values}, "lock": "1" + name,
 	}
 	said := map[string]any{"kind": b.Databases[number], "identity": map[string]string{"query": "name", "value": ""}}
 	switch b.Answers["offer "+name] {
@@ -184,8 +184,8 @@ func (b *ballot) answer(r *http.Request) scriptedAnswer {
 		Wait         string
 		NotCarried   *string `json:"not_carried"`
 		Carried      *struct {
-			Voters string
-			Proved bool
+			Voters, Locks string
+			Proved        bool
 		}
 	}
 	must(0, json.NewDecoder(r.Body).Decode(&body))
@@ -220,6 +220,7 @@ func (b *ballot) answer(r *http.Request) scriptedAnswer {
 	equal(b.t, body.Wait != "", step == "record")
 	if body.Carried != nil {
 		equal(b.t, body.Carried.Voters, b.voters())
+		equal(b.t, body.Carried.Locks, "10,11,12"[:3*len(b.Databases)-1])
 		equal(b.t, body.NotCarried == nil, body.Carried.Proved)
 		equal(b.t, slices.ContainsFunc(body.Parts, func(part struct{ Prepared any }) bool { return part.Prepared != true }), false)
 	}

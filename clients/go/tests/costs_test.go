@@ -125,7 +125,7 @@ func isMariaDB() bool {
 
 const (
 	startsInMariaDB   = "BEGIN NOT ATOMIC SET; XA START; END" // on a connection that is checked
-	preparesInMariaDB = "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"
+	preparesInMariaDB = "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; SET; END"
 )
 
 func TestTheRoundTripsOfACarriedCommit(t *testing.T) {

@@ -8,7 +8,7 @@ import { canCarry, client, insert, isMariadb, isMysql, newPool, nextNumber, offe
 const FIRST_WORDS = /(?<=^|; )(BEGIN NOT ATOMIC |XA )?\w+/g;
 const IN_POSTGRES = ["BEGIN; DECLARE; SELECT", "insert", "CLOSE; PREPARE"];
 const IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"];
-const IN_MARIADB = ["connect", "SET", "XA START", "insert", "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"];
+const IN_MARIADB = ["connect", "SET", "XA START", "insert", "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; SET; END"];
 const CARRIED = [
   "SET",
   "XA START",

@@ -12,7 +12,7 @@ from servers import IS_MYSQL, numbers
 from triumvir import Triumvir
 
 FIRST_WORDS = re.compile(r"(?:^|; )((?:BEGIN NOT ATOMIC |XA )?\w+)")
-COMPOUND = "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; END"
+COMPOUND = "BEGIN NOT ATOMIC INSERT; XA END; XA PREPARE; SET; END"
 VOTE = "BEGIN NOT ATOMIC SET; INSERT; SET; XA END; XA PREPARE; SET; END"
 IN_MYSQL = ["SET", "XA START", "insert", "INSERT", "SET", "XA END", "XA PREPARE"]
 # By server, and by whether the database is registered. What a driver sends by itself, such as BEGIN, is left out.

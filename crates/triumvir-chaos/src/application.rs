@@ -57,10 +57,7 @@ impl Work {
     }
 
     fn request(&self, client: &Client) -> Transaction {
-        let votes = CarriedVotes {
-            voters: self.voters.clone(),
-            proved: true,
-        };
+        let votes = CarriedVotes::new(self.offers().map(|(_, offer)| offer), true);
         let votes = Some(votes).filter(|_| !self.voters.is_empty());
         let request = client
             .transaction()

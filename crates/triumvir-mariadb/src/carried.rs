@@ -163,7 +163,7 @@ impl Carrier for MariadbAdapter {
     }
 
     async fn committed_above(&self, bound: TxnId) -> Result<Option<TxnId>, ResourceError> {
-        let query = marker::carried_above_query(&self.xids.participant, bound);
+        let query = marker::carried_above_query(&self.xids.participant, bound, 1);
         Ok(marker::ids::<Vec<_>>(self.ask(&query).await.map_err(ResourceError::new)?).pop())
     }
 

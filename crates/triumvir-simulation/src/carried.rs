@@ -201,7 +201,8 @@ impl Attempt<'_> {
         self.falter_on(session).await?;
         // The offer may be that of a former holder.
         let see_lock = offer.vote.last().filter(|_| !self.chance(0.03));
-        let voters = Voters::parse(&self.voters()).expect("the replicas have made the digits");
+        let voters =
+            Voters::parse(&self.votes(true).voters).expect("the replicas have made the digits");
         let has_lock = session.prepare(voters, see_lock.cloned().unwrap_or_default());
         Ok(has_lock.await.ok())
     }
@@ -254,9 +255,9 @@ impl Attempt<'_> {
     }
 
     fn request(&self, client: &Client, proved: bool) -> Transaction {
-        let (voters, names) = (self.voters(), self.names().into_iter());
+        let names = self.names().into_iter();
         let request = client.transaction();
-        let request = request.votes(Some(CarriedVotes { voters, proved }), String::new());
+        let request = request.votes(Some(self.votes(proved)), String::new());
         names.fold(request, |all, name| all.at(name, prepared()))
     }
 
@@ -265,11 +266,8 @@ impl Attempt<'_> {
         names.map(str::to_owned).collect()
     }
 
-    fn voters(&self) -> String {
-        let digits = self.branches.iter().map(|(_, offer)| &*offer.voter);
-        let mut digits: Vec<_> = digits.collect();
-        digits.sort_unstable();
-        digits.concat()
+    fn votes(&self, proved: bool) -> CarriedVotes {
+        CarriedVotes::new(self.branches.iter().map(|(_, offer)| offer), proved)
     }
 
     /// With bad luck, the process pauses, hangs or dies. One that hangs wakes at the worst moment: when others have

@@ -74,12 +74,6 @@ impl Application {
         wait(&format!("an application at {last:?}"), attempt).await
     }
 
-    fn voters(&self) -> String {
-        let mut voters: Vec<_> = self.offers.iter().map(|offer| &*offer.voter).collect();
-        voters.sort_unstable();
-        voters.concat()
-    }
-
     /// Sends a group of the statements for the participant `at`, in one message.
     pub(super) async fn send(
         &mut self,
@@ -87,7 +81,8 @@ impl Application {
         group: fn(&CarriedStatements) -> String,
     ) -> anyhow::Result<()> {
         let statements = group(&self.offers[at]).replace("{txn}", &self.txn.to_string());
-        let statements = statements.replace("{voters}", &self.voters());
+        let statements =
+            statements.replace("{voters}", &CarriedVotes::new(&self.offers, true).voters);
         Ok(self.sessions[at].rows(&statements).await.map(drop)?)
     }
 
@@ -135,10 +130,7 @@ impl Application {
             .at(stock, prepared());
         let why = if proved { "" } else { "it is a test" };
         request.votes(
-            Some(CarriedVotes {
-                voters: self.voters(),
-                proved,
-            }),
+            Some(CarriedVotes::new(&self.offers, proved)),
             why.to_owned(),
         )
     }

@@ -4,10 +4,12 @@ use anyhow::ensure;
 use triumvir_client::{Code, CommitError, State, draw_txn, prepared};
 use triumvir_testkit::Postgres;
 use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, wait};
-use triumvir_wire::v1::CarriedVotes;
+use triumvir_wire::document::carried::mariadb_lock;
+use triumvir_wire::v1::{CarriedStatements, CarriedVotes};
 
 use super::application::{Application, Step};
 use super::rig::Rig;
+use crate::databases::mariadb::depot;
 
 #[track_caller]
 fn assert_unproved(vote: anyhow::Result<()>) {
@@ -41,10 +43,7 @@ async fn a_clone_and_a_drained_database_prove_no_vote() -> anyhow::Result<()> {
         .await?;
 
     let offers = rig.wait_offers().await?;
-    let copy = "create database clone; create table clone.done like done; create table clone.triumvir_branch like triumvir_branch; \
-        grant insert on clone.* to app";
-    rig.sql(1, copy).await?;
-    rig.urls[1] = rig.urls[1].replace("/stock", "/clone");
+    rig.connect_to_copy().await?;
     let mut astray = Application::begin(&rig, offers).await?;
     astray.vote(0).await?;
     assert_unproved(astray.vote(1).await);
@@ -55,6 +54,53 @@ async fn a_clone_and_a_drained_database_prove_no_vote() -> anyhow::Result<()> {
     );
     rig.wait_unlocked_at(0).await?;
     ensure!(!rig.is_applied_at(0, astray.txn).await?);
+    Ok(())
+}
+
+/// Proves: work in a former primary does not commit, although an earlier holder's lock is still held there.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lock_of_an_earlier_holder_proves_no_vote() -> anyhow::Result<()> {
+    let Some(mut rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
+    let earlier = rig.wait_offers().await?;
+    rig.system.cluster.kill_all(&replicas()).await?;
+    rig.system.restart_missing().await?;
+    let mut offers = rig.wait_offers().await?;
+    offers[1] = earlier[1].clone();
+    rig.connect_to_copy().await?;
+    let mut holder = depot::session(&rig.urls[1]).await?;
+    let lock = mariadb_lock(offers[1].lock.parse()?);
+    holder.rows(&format!("do get_lock({lock}, 0)")).await?;
+
+    let mut astray = Application::begin(&rig, offers).await?;
+    astray.go_to(Step::Votes).await?;
+    ensure!(astray.go_to(Step::Record).await.is_err(), "it may commit");
+    let ended = astray.hand_over(true).await;
+    ensure!(
+        matches!(ended, Err(CommitError::Aborted { .. })),
+        "{ended:?}"
+    );
+    rig.wait_unlocked_at(0).await?;
+    ensure!(!rig.is_applied_at(0, astray.txn).await?);
+    Ok(())
+}
+
+/// Proves: a server's own limits for idle transactions do not keep the rows of an application that hangs, and its session has
+/// them again after a commit.
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_for_idle_transactions_keep_no_rows() -> anyhow::Result<()> {
+    let Some(rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
+    for name in ["idle_transaction_timeout", "idle_write_transaction_timeout"] {
+        rig.sql(1, &format!("set global {name} = 3600")).await?;
+        let hanging = Application::at(&rig, Step::Votes).await?;
+        ensure!(!rig.wait_end(hanging.txn).await?, "{name}");
+    }
+    let mut done = Application::at(&rig, Step::Commits).await?;
+    let fails_unless_restored = "set sql_warnings = if(@@idle_write_transaction_timeout = 3600 and @@wait_timeout > 1, 0, 2)";
+    done.sessions[1].rows(fails_unless_restored).await?;
     Ok(())
 }
 
@@ -97,6 +143,7 @@ async fn the_vote_of_postgres_is_not_carried() -> anyhow::Result<()> {
         let votes = CarriedVotes {
             voters: voters.to_owned(),
             proved: true,
+            locks: String::new(),
         };
         let request = system
             .client
@@ -127,39 +174,64 @@ async fn a_semi_synchronous_replica_ends_the_offer() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: work that is rolled back by hand after its record is reported as a heuristic outcome, and its transaction ends.
-/// A request with voters that are not its participants is refused.
+/// Proves: work that is gone after its record is reported as a heuristic outcome, and its database is refused until an operator
+/// has acted. The lists name that transaction, but no commit that has lost only its row in the journal.
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_work_is_reported_and_wrong_voters_are_refused() -> anyhow::Result<()> {
+async fn a_database_that_has_lost_a_commit_is_refused() -> anyhow::Result<()> {
     let Some(mut rig) = Rig::open(Setup::new()).await? else {
         return Ok(());
     };
-    let mut application = loop {
+    let kept = Application::at(&rig, Step::Commits).await?;
+    rig.system.wait_state(kept.txn, State::Ended).await?;
+    let lost = loop {
         let mut application = Application::at(&rig, Step::Record).await?;
         replicas()
             .iter()
             .try_for_each(|one| rig.system.cluster.pause(one))?;
-        let undone = application
-            .send(1, |offer| {
-                offer.commit.join("; ").replace("XA COMMIT", "XA ROLLBACK")
-            })
-            .await;
+        let undo =
+            |offer: &CarriedStatements| offer.commit.join("; ").replace("XA COMMIT", "XA ROLLBACK");
+        let undone = application.send(1, undo).await;
+        // If this fails, the adapter has taken that branch over, and commits it.
+        let _ = application.send(0, |offer| offer.commit.join("; ")).await;
         replicas()
             .iter()
             .try_for_each(|one| rig.system.cluster.resume(one))?;
         if undone.is_ok() {
-            break application;
+            break application.txn.to_string();
         }
     };
-    rig.system.wait_state(application.txn, State::Ended).await?;
-    let ended = application.hand_over(true).await;
-    let is_reported = matches!(&ended, Err(CommitError::EndedOtherwise { parts, .. }) if parts[0].participant == "stock");
-    // After a pause that was long enough, the participants have aborted.
+    let refusal = async || {
+        let shown = rig.system.run(&["journal", "show", "stock"]).await?;
+        let is_refused = shown
+            .stdout
+            .contains("lacks the work of a committed transaction");
+        Ok(is_refused.then_some(()).ok_or(shown))
+    };
+    wait("the journal to be refused", refusal).await?;
+    let described = rig.system.run(&["describe", &lost]).await?.stdout;
     ensure!(
-        is_reported || !rig.wait_end(application.txn).await?,
-        "{ended:?}"
+        described.contains("neither the prepared work"),
+        "{described}"
     );
 
+    let forget = format!("delete from triumvir_journal where txn = '{}'", kept.txn);
+    rig.sql(1, &forget).await?;
+    let go_on = ["journal", "go-on", "stock", "--because", "a test"];
+    let listed = rig.system.run(&go_on).await?.stdout;
+    ensure!(listed.contains(&lost), "{listed}");
+    ensure!(!listed.contains(&kept.txn.to_string()), "{listed}");
+    let next = Application::at(&rig, Step::Commits).await?;
+    ensure!(rig.wait_end(next.txn).await?);
+    Ok(())
+}
+
+/// Proves: a request with voters that are not its participants is refused.
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_voters_are_refused() -> anyhow::Result<()> {
+    let Some(rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
+    rig.wait_offers().await?;
     for voters in ["", "002001", "001", "001003", "1; drop table done"] {
         let request = rig.system.client.transaction().fresh_id(draw_txn());
         let request = PARTICIPANTS
@@ -168,6 +240,7 @@ async fn lost_work_is_reported_and_wrong_voters_are_refused() -> anyhow::Result<
         let votes = CarriedVotes {
             voters: voters.to_owned(),
             proved: true,
+            locks: String::new(),
         };
         let ended = request.votes(Some(votes), String::new()).commit().await;
         ensure!(

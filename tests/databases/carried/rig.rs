@@ -49,6 +49,14 @@ impl Rig {
             .await?)
     }
 
+    /// Points the application at a copy of the second database.
+    pub(super) async fn connect_to_copy(&mut self) -> anyhow::Result<()> {
+        let copy = "create database clone; create table clone.done like done; \
+            create table clone.triumvir_branch like triumvir_branch; grant insert on clone.* to app";
+        self.urls[1] = self.urls[1].replace("/stock", "/clone");
+        self.sql(1, copy).await.map(drop)
+    }
+
     async fn begin(&self) -> Result<Vec<BranchStatements>, String> {
         let begun = self
             .system

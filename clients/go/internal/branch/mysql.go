@@ -158,6 +158,9 @@ func (m *mysql) startAfter(ctx context.Context, setTimeout string) error {
 	return m.start(ctx, m.Isolation)
 }
 
+// With this, MariaDB ends the session if its closing never arrives. The adapter may lack the right to do so.
+const mariadbEndsSilence = "SET wait_timeout = 1, idle_write_transaction_timeout = 1"
+
 func (m *mysql) prepare(ctx context.Context) error {
 	name := m.Participant
 	if m.IsPrompt && len(name) < nameMax {
@@ -169,7 +172,7 @@ func (m *mysql) prepare(ctx context.Context) error {
 	keep, end, prepare := m.server == "mysql", m.xa("END"), m.xa("PREPARE")
 	statements := []string{marker, mysqlRestore, end, prepare}
 	if !keep {
-		statements = []string{compound(marker, end, prepare)}
+		statements = []string{compound(marker, end, prepare, mariadbEndsSilence)}
 	}
 	if err := execLingering(ctx, m.conn, statements...); err != nil {
 		return err

@@ -16,8 +16,8 @@ const (
 
 // An Offer has the cluster's statements with which the vote of a database is carried.
 type Offer struct {
-	Voter, Unproved string
-	Vote, Commit    message
+	Voter, Lock, Unproved string
+	Vote, Commit          message
 }
 
 // A message is a list of statements as one text.

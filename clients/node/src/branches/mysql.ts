@@ -19,6 +19,8 @@ const NAME_MAX = 40;
 const NOTHING_LEFT = [1397, 1402, 1613, 1614];
 const TIMEOUT = "innodb_lock_wait_timeout";
 const RESTORE = `SET ${TIMEOUT} = CAST(COALESCE(@triumvir_timeout, @@${TIMEOUT}) AS UNSIGNED)`;
+// With this, MariaDB ends the session if its closing never arrives. The adapter may lack the right to do so.
+const ENDS_SILENCE = "SET wait_timeout = 1, idle_write_transaction_timeout = 1";
 // No database sees a deadlock that spans two of them. Only a timeout ends it. This replaces the server's default.
 const shortened = (before: string) => `CAST(IF(${before} = 50, 5, ${before}) AS UNSIGNED)`;
 
@@ -91,6 +93,7 @@ export class Mysql extends Branch {
       ...(mustClose ? [] : [RESTORE]),
       `XA END ${this.xid}`,
       `XA PREPARE ${this.xid}`,
+      ...(this.database.isMariadb ? [ENDS_SILENCE] : []),
     ];
     await this.askLingering(...this.joined(last));
     await this.release(!mustClose);

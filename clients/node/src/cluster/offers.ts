@@ -8,6 +8,8 @@ const [OFFER_FOR, REFUSAL_FOR] = [30_000, 1000];
 /** The cluster's statements with which the vote of a database is carried. */
 export interface Offer {
   voter: string;
+  /** The number of the lock that `vote` looks for. */
+  lock: string;
   vote: string[];
   /** The number of the error with which `vote` says that the work is prepared without a proof. */
   unproved: string;

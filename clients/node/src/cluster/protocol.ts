@@ -70,7 +70,7 @@ export interface Next {
 
 /** What all commit requests of a transaction say about its votes. */
 export interface Votes {
-  carried?: { voters: string; proved: boolean };
+  carried?: { voters: string; locks: string; proved: boolean };
   not_carried?: string;
 }
 

@@ -39,7 +39,8 @@ export class Ballot {
     await allEnded(voters.map((voter) => voter.vote()));
     for (const { participant } of voters) state.parts.set(participant, { prepared: "true" });
     const weak = voters.find(({ unproved }) => unproved);
-    const carried = { voters: digitsOf(voters.map(({ offer }) => offer)), proved: !weak };
+    const offers = voters.map(({ offer }) => offer);
+    const carried = { voters: digitsOf(offers), locks: offers.map(({ lock }) => lock).join(), proved: !weak };
     state.votes = { carried, not_carried: weak && `${weak.participant}: ${weak.unproved}` };
   }
 

@@ -91,7 +91,8 @@ class Script {
   describe(name) {
     const [i, all] = [Number(name.slice(2)), "{txn} {voters}"];
     const kind = this.databases[i];
-    const carried = { voter: `00${9 - i}`, vote: [`vote ${all}`, "more"], unproved: "1231", commit: ["assert", `commit ${all}`] };
+    const statements = { vote: [`vote ${all}`, "more"], commit: ["assert", `commit ${all}`] };
+    const carried = { voter: `00${9 - i}`, lock: `1${i}`, unproved: "1231", ...statements };
     const said = { lacks: { not_carried: "no offer" }, older: {} }[this.answers[`offer ${i}`]] ?? { carried };
     this.begins++;
     return { kind, prepare: "prepare", identity: { query: "name", value: "" }, ...said };
@@ -107,7 +108,8 @@ class Script {
     let step = not_carried ? "request" : "request without a word";
     if (carried) {
       step = !carried.proved ? "ask" : wait ? "record" : "hand over";
-      assert.deepEqual(carried, { voters: this.voters, proved: !not_carried });
+      const locks = this.databases.map((_, i) => `1${i}`).join();
+      assert.deepEqual(carried, { voters: this.voters, locks, proved: !not_carried });
       assert.deepEqual(parts, this.databases.map((_, i) => ({ at: `db${i}`, prepared: true })));
     }
     assert.equal(wait, step === "record" ? "recorded" : undefined);

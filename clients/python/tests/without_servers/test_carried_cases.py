@@ -59,7 +59,7 @@ class Script:
         if answer := self.answers.get(f"offer {name[3:]}"):
             return {**known, "not_carried": "it has a standby"} if answer == "lacks" else known
         offer = {step: [f"{step} {{txn}} of {{voters}}"] for step in ("vote", "commit")}
-        return {**known, "carried": {**offer, "voter": self.voter(name), "unproved": "1231"}}
+        return {**known, "carried": {**offer, "voter": self.voter(name), "lock": name, "unproved": "1231"}}
 
     def is_connected(self, replica):
         return True
@@ -203,6 +203,7 @@ def test_the_client_follows_the_case(case, transact):
     assert script.hooks == [script.sent] * (case["result"] == "committed")
     for asked in script.requests:
         assert bool(asked.get("not_carried")) != asked.get("carried", {}).get("proved", False)
+        assert "carried" not in asked or asked["carried"]["locks"] == ",".join(script.kinds)
 
 
 def test_an_earlier_cluster_gets_no_new_field():

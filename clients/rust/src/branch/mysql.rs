@@ -2,6 +2,7 @@
 
 use triumvir_client::{Branch as Statements, Part};
 use triumvir_wire::document::branch::xid;
+use triumvir_wire::document::carried::MARIADB_ENDS_SILENCE;
 
 use super::Terms;
 use super::dialect::{Dialect, hex};
@@ -59,6 +60,9 @@ impl Dialect for MySql {
         let mut last = Statements::mysql_with(&terms.name, terms.txn, is_prompt).last;
         // After the marker, which may wait for a lock.
         last.insert(1, RESTORE.to_owned());
+        if self.is_mariadb {
+            last.push(format!("SET {MARIADB_ENDS_SILENCE}"));
+        }
         (last.join("; "), Part::Prepared(Vec::new()))
     }
 

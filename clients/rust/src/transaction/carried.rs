@@ -87,14 +87,12 @@ impl Prepared {
         branches: Vec<Branch>,
         offers: &[Arc<CarriedStatements>],
     ) -> Result<Vec<Voted>, Error> {
-        let mut voters: Vec<_> = offers.iter().map(|offer| &*offer.voter).collect();
-        voters.sort_unstable();
-        let voters = voters.concat();
+        let carried = CarriedVotes::new(offers.iter().map(|offer| &**offer), false);
         let mut votes = Vec::new();
         for (branch, offer) in branches.into_iter().zip(offers) {
             let (name, script) = (
                 branch.terms.name.to_string(),
-                Script::new(offer, attempt.id, &voters),
+                Script::new(offer, attempt.id, &carried.voters),
             );
             votes.push(prepare_in_time(attempt, name, branch.vote(script)));
         }
@@ -108,8 +106,8 @@ impl Prepared {
             self.parts.push((name, Part::Prepared(Vec::new())));
         }
         self.carried = Some(CarriedVotes {
-            voters,
             proved: self.not_carried.is_empty(),
+            ..carried
         });
         ended.map(|()| all)
     }

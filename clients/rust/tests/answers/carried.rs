@@ -61,6 +61,7 @@ impl Script {
             .unwrap();
         let offer = v1::CarriedStatements {
             voter: format!("00{name}"),
+            lock: format!("1{name}"),
             vote: vec!["#vote {txn} {voters}".to_owned()],
             unproved: "1231".to_owned(),
             commit: vec!["#commit {txn}".to_owned()],
@@ -78,7 +79,10 @@ impl Script {
     }
 
     fn commit(&self, request: v1::CommitRequest) -> Answered {
+        let locks = (0..request.parts.len()).map(|name| format!("1{name}"));
+        let locks = locks.collect::<Vec<_>>().join(",");
         let step = match (&request.carried, request.wait()) {
+            (Some(votes), _) if votes.locks != locks => "a request with other locks",
             (Some(votes), v1::Wait::Recorded) if votes.proved => "record",
             (Some(votes), v1::Wait::Applied) if votes.proved => "hand over",
             (Some(_), v1::Wait::Applied) if !request.not_carried.is_empty() => "ask",

@@ -89,7 +89,11 @@ impl<S: JournalServer> Copy<S> {
             };
             // The participant may have stopped waiting for an answer.
             match next {
-                Some(Some(Job::Write(changes, answer))) => {
+                Some(Some(Job::Write(mut changes, answer))) => {
+                    let damage = Header::take_damage(&mut changes);
+                    if let Some(damage) = damage.filter(|_| self.minds_damage()) {
+                        return self.refuse(connection, damage).await;
+                    }
                     self.write(connection, &changes).await?;
                     let _ = answer.send(());
                     expected.note(&changes);
@@ -132,17 +136,24 @@ impl<S: JournalServer> Copy<S> {
         }
     }
 
+    /// Tests empty the databases of a development cluster.
+    fn minds_damage(&self) -> bool {
+        self.settings.dev.is_none()
+    }
+
+    /// Ends the term, and keeps all copies from the journal. Its number may hide the damage.
+    async fn refuse<T>(&self, connection: &mut S::Connection, damage: String) -> Result<T, End> {
+        self.write(connection, &Header::put_damage(&damage)).await?;
+        Err(End::Refused(CopyFault::JournalDamaged, damage))
+    }
+
     async fn probe(
         &self,
         connection: &mut S::Connection,
         expected: &mut Expected,
     ) -> Result<(), End> {
-        // Tests empty the databases of a development cluster.
-        if self.settings.dev.is_none() && self.is_changed(connection, expected).await? {
-            // The journal's number may hide the damage, because the holder has written since.
-            let changes = Header::put_damage(CHANGED);
-            self.write(connection, &changes).await?;
-            return Err(End::Refused(CopyFault::JournalDamaged, CHANGED.to_owned()));
+        if self.minds_damage() && self.is_changed(connection, expected).await? {
+            return self.refuse(connection, CHANGED.to_owned()).await;
         }
         // The dump of a drained database may lock the tables, and must stay the latest state.
         if !self.contact.is_drained.get() {

@@ -53,6 +53,7 @@ pub(crate) const REMOVED_AT_ONCE: usize = 1000;
 
 /// The error number of the server.
 const TABLE_EXISTS: u16 = 1050;
+pub(crate) const NO_TABLE: u16 = 1146;
 const DUPLICATE: u16 = 1062;
 const LOCK_TIMEOUT: u16 = 1205;
 
@@ -168,11 +169,11 @@ pub(crate) fn committed_query(participant: &str, txns: &[TxnId]) -> String {
     )
 }
 
-/// A query for one carried transaction above `bound` that is committed.
-pub(crate) fn carried_above_query(participant: &str, bound: TxnId) -> String {
+/// A query for the first carried transactions above `bound` that are committed.
+pub(crate) fn carried_above_query(participant: &str, bound: TxnId, limit: u32) -> String {
     format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT txn FROM {TABLE} WHERE participant = '{participant}' \
-         AND txn > '{bound}' AND connection <= -{VOTERS_UNIT} AND connection <> {TOMBSTONE} LIMIT 1"
+         AND txn > '{bound}' AND connection <= -{VOTERS_UNIT} AND connection <> {TOMBSTONE} ORDER BY txn LIMIT {limit}"
     )
 }
 

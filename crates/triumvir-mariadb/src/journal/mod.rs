@@ -7,6 +7,7 @@ mod look;
 mod tables;
 mod votes;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -197,7 +198,16 @@ impl JournalServer for Journal {
         let txns = self
             .tables
             .committed(&mut link.connection, with, above, limit);
-        txns.await.map_err(reason)
+        let mut txns = BTreeSet::from_iter(txns.await.map_err(reason)?);
+        if self.has_work && with == self.participant {
+            // The row of a carried commit follows its marker, so a database may have lost only the row.
+            let query = marker::carried_above_query(with, above, limit);
+            match link.connection.rows(&query).await {
+                Err(error) if error.is(&marker::NO_TABLE) => {}
+                found => txns.append(&mut marker::ids(found.map_err(reason)?)),
+            }
+        }
+        Ok(txns.into_iter().take(limit as usize).collect())
     }
 
     async fn prepared(&self, link: &mut Link) -> Result<Vec<PreparedWork>, String> {

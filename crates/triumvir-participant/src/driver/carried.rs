@@ -13,11 +13,16 @@ use triumvir_storage::StorageError;
 
 use super::Driver;
 use crate::carried::{Background, Carrier, LIST_EVERY, News, Taken};
+use crate::journal::JournalEntry;
 use crate::network::dial;
 use crate::{ResourceError, Write};
 
 const RETRY_MIN: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(500);
+
+/// A carried commit has no row at first, so the journal's number does not show that the database has gone back.
+const LOST: &str = "the database lacks the work of a committed transaction: it has lost its latest writes, or somebody has \
+    rolled that work back";
 
 /// The branches that are being taken over.
 #[derive(Debug)]
@@ -282,7 +287,8 @@ impl Driver {
             let carrier = carried.background.carrier.clone();
             carried.running.spawn(async move {
                 carrier.report_lost(txn).await;
-                News::TakenOver(txn, Some((Fate::Committed, None)))
+                let damage = Write::of(JournalEntry::Damage(LOST));
+                News::TakenOver(txn, Some((Fate::Committed, Some(damage.into()))))
             });
         } else if let Some(pending) = carried.pending.remove(&txn) {
             let mut out = ParticipantOutputs::default();

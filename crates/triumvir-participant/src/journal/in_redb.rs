@@ -106,7 +106,10 @@ impl Journal for InRedb {
             JournalEntry::Branch(txn, branch) => {
                 batch.insert(BRANCHES, txn.as_u128(), &*encode_branch(&branch))
             }
-            JournalEntry::Note(..) | JournalEntry::Proof | JournalEntry::CarriedVotes => Ok(()),
+            JournalEntry::Note(..)
+            | JournalEntry::Proof
+            | JournalEntry::CarriedVotes
+            | JournalEntry::Damage(_) => Ok(()),
             JournalEntry::Forget(txn) => batch.remove(BRANCHES, txn.as_u128()),
             JournalEntry::Horizon(Horizon(txn)) => batch.insert(MARKS, HORIZON, txn.as_u128()),
             JournalEntry::Seen(mark) => {

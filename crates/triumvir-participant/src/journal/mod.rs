@@ -54,6 +54,8 @@ pub(crate) enum JournalEntry {
     Proof,
     /// Applications may carry their votes from now on, so earlier versions must refuse the journal. Only tables keep it.
     CarriedVotes,
+    /// The database may have lost commits of which the journal has no trace, for this reason. Only tables keep it.
+    Damage(&'static str),
     /// Whether an operator has drained this participant, and the index of the cluster's order if there is one.
     Drained { drained: bool, order: Option<u64> },
     /// What this participant knows about the last restore.

@@ -4,7 +4,7 @@
 
 use super::in_flight::{InFlight, InFlightState};
 use super::outputs::CoordinatorOutputs;
-use crate::{Payload, TxnId};
+use crate::{AbortReason, ParticipantId, Payload, TxnId};
 
 impl InFlight {
     /// Whether only a request of the application can lead to a commit. It may have rolled back before it has sent one.
@@ -17,8 +17,13 @@ impl InFlight {
         &mut self,
         txn: TxnId,
         is_proved: bool,
+        void: Option<ParticipantId>,
         out: &mut CoordinatorOutputs,
     ) {
+        if let Some(voter) = void.filter(|_| self.state == InFlightState::Voting) {
+            // No other vote can come, because nobody is asked.
+            return self.propose_abort(txn, AbortReason::VoteTimeout(voter), out);
+        }
         let voters = self.terms.participants.clone();
         for &voter in voters.iter() {
             match &self.state {

@@ -113,6 +113,19 @@ impl Coordinator {
         submission: Submission,
         out: &mut CoordinatorOutputs,
     ) {
+        self.handle_commit_without(decisions, caller, submission, None, out);
+    }
+
+    /// The same, for a request in which the carried vote of `void` does not count.
+    #[doc(hidden)]
+    pub fn handle_commit_without(
+        &mut self,
+        decisions: &Decisions,
+        caller: Caller,
+        submission: Submission,
+        void: Option<ParticipantId>,
+        out: &mut CoordinatorOutputs,
+    ) {
         let Submission {
             txn,
             terms,
@@ -163,7 +176,7 @@ impl Coordinator {
                     self.begin(txn, transaction, out);
                 }
                 if is_carried && let Some(transaction) = self.in_flight.get_mut(&txn) {
-                    transaction.on_carried_request(txn, is_proved, out);
+                    transaction.on_carried_request(txn, is_proved, void, out);
                     self.recount(txn);
                 }
             }

@@ -27,6 +27,8 @@ pub(crate) struct Commit {
     pub(crate) applied: bool,
     /// The caller carries the votes, and waits only for the PreCommit record.
     pub(crate) recorded: bool,
+    /// The locks that it has seen after it has prepared.
+    pub(crate) locks: Vec<i64>,
     /// Why it does not carry them. Empty if it has not said that.
     pub(crate) not_carried: Box<str>,
     /// The caller's span, if it is sampled.

@@ -2,7 +2,7 @@
 
 use super::branch::xid;
 
-use crate::v1::{CarriedOffer, CarriedStatements};
+use crate::v1::{CarriedOffer, CarriedStatements, CarriedVotes};
 
 /// The marker has the voters in the digits above those of the connection's id, which has 32 bits.
 pub const VOTERS_UNIT: u64 = 10_000_000_000;
@@ -10,6 +10,10 @@ pub const VOTERS_UNIT: u64 = 10_000_000_000;
 /// Holds if MariaDB has no semi-synchronous replica, for which XA PREPARE may not wait, and fsyncs each commit.
 pub const MARIADB_IS_DURABLE: &str = "NOT @@rpl_semi_sync_master_enabled \
     AND @@innodb_flush_log_at_trx_commit = 1 AND (NOT @@log_bin OR @@sync_binlog = 1)";
+
+/// With these settings, MariaDB ends the session of an application that hangs, so the adapter needs no right to do so. The
+/// second one overrides the first, if the server has a limit for idle transactions.
+pub const MARIADB_ENDS_SILENCE: &str = "wait_timeout = 1, idle_write_transaction_timeout = 1";
 
 /// The name of the holder's lock in MariaDB, in SQL. The locks of all databases of a server have one namespace.
 #[must_use]
@@ -24,16 +28,19 @@ pub fn mariadb(participant: &str, voter: String, offer: &CarriedOffer) -> Carrie
     let assert = |condition: &str| {
         format!("SET sql_warnings = IF({condition} AND {MARIADB_IS_DURABLE}, @@sql_warnings, 2)")
     };
-    let restore = "wait_timeout = CAST(@triumvir_wait AS UNSIGNED)";
+    let restore = "wait_timeout = CAST(@triumvir_wait AS UNSIGNED), \
+        idle_write_transaction_timeout = CAST(@triumvir_idle AS UNSIGNED)";
     CarriedStatements {
         voter,
+        lock: offer.lock.to_string(),
         vote: vec![
             format!(
                 "INSERT INTO triumvir_branch (participant, txn, connection) \
                  VALUES ('{participant}', '{{txn}}', -connection_id() - {{voters}} * {VOTERS_UNIT})"
             ),
-            // The server ends the session of an application that hangs, so the adapter needs no right to do so.
-            "SET @triumvir_wait = @@wait_timeout, wait_timeout = 1".to_owned(),
+            format!(
+                "SET @triumvir_wait = @@wait_timeout, @triumvir_idle = @@idle_write_transaction_timeout, {MARIADB_ENDS_SILENCE}"
+            ),
             format!("XA END {xid}"),
             format!("XA PREPARE {xid}"),
             assert(&format!(
@@ -46,5 +53,20 @@ pub fn mariadb(participant: &str, voter: String, offer: &CarriedOffer) -> Carrie
             format!("{}, {restore}", assert("@@in_transaction")),
             format!("XA COMMIT {xid}"),
         ],
+    }
+}
+
+impl CarriedVotes {
+    /// What a commit request says about work that was prepared with these `offers`.
+    #[doc(hidden)]
+    pub fn new<'a>(offers: impl IntoIterator<Item = &'a CarriedStatements>, proved: bool) -> Self {
+        let mut offers: Vec<_> = offers.into_iter().collect();
+        offers.sort_unstable_by_key(|offer| &offer.voter);
+        let locks: Vec<_> = offers.iter().map(|offer| &*offer.lock).collect();
+        Self {
+            voters: offers.iter().map(|offer| &*offer.voter).collect(),
+            proved,
+            locks: locks.join(","),
+        }
     }
 }

@@ -147,8 +147,8 @@ impl Report {
                      Compare the broker or service with your databases."
                 }
                 false => {
-                    "If only its two tables were changed, nothing is. If your own tables were replaced too, compare them \
-                     with the other databases."
+                    "If only its two tables were changed, nothing is. If your own tables were replaced too, or the database \
+                     has gone back, compare them with the other databases."
                 }
             };
             lines.push(format!(

@@ -9,7 +9,7 @@ use triumvir_wire::stored::encode_branch;
 use triumvir_wire::{RandomState, v1};
 
 use super::rows::{CARRIED_FORMAT, FORMAT, NUMBER, SEEN, own};
-use super::{BranchRow, Changes, StateRow};
+use super::{BranchRow, Changes, Header, StateRow};
 use crate::journal::in_redb::InRedb;
 use crate::journal::{Contents, Journal as _, JournalEntry};
 
@@ -79,6 +79,7 @@ impl Writing {
             }
             JournalEntry::Proof => batch.proves = true,
             JournalEntry::CarriedVotes => self.pending.push(own(FORMAT, CARRIED_FORMAT)),
+            JournalEntry::Damage(why) => self.pending.extend(Header::put_damage(why).put_state),
             JournalEntry::Seen(mark) => (self.seen, batch.has_mark) = (encode_mark(mark), true),
             entry => {
                 match &entry {

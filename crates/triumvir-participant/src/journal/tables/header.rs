@@ -5,7 +5,7 @@ use triumvir_protocol::{Horizon, LogMark, TxnId};
 use triumvir_wire::v1;
 
 use super::rows::{self, CLUSTER, HOLDER, OWN};
-use super::{Changes, Stored};
+use super::{Changes, StateRow, Stored};
 use crate::journal::in_redb::{DRAINED, HORIZON, MARKS_NAME, REPLICAS_NAME, RESTORED};
 use crate::network::replicas::applies_to;
 
@@ -106,5 +106,14 @@ impl Header {
             put_state: vec![rows::own(DAMAGE, damage)],
             ..Changes::default()
         }
+    }
+
+    /// Takes [that write](Self::put_damage) out of `changes`, and returns its text.
+    #[doc(hidden)]
+    pub fn take_damage(changes: &mut Changes) -> Option<String> {
+        let own = rows::own(DAMAGE, "");
+        let is_damage = |row: &mut StateRow| row.part == own.part && row.key == own.key;
+        let row = changes.put_state.extract_if(.., is_damage).last()?;
+        Some(String::from_utf8_lossy(&row.value).into_owned())
     }
 }

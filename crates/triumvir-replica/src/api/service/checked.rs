@@ -14,6 +14,8 @@ use crate::time::clock::ClusterClock;
 /// How many characters of `not_carried` are kept.
 const REASON_MAX: usize = 256;
 
+const VOTERS_MAX: usize = 3;
+
 /// A request with valid content. The leader still has to look up its participants.
 #[derive(Clone, Debug)]
 pub(super) struct Checked {
@@ -31,6 +33,7 @@ pub(super) struct Checked {
     pub(super) recorded: bool,
     /// The databases whose votes the caller carries, and whether these are proved.
     carried: Option<(Voters, bool)>,
+    pub(super) locks: Vec<i64>,
     pub(super) not_carried: Box<str>,
     /// The caller's span, if it is sampled.
     pub(super) trace: Option<TraceParent>,
@@ -97,6 +100,7 @@ impl Checked {
             applied,
             recorded: request.wait() == v1::Wait::Recorded,
             carried,
+            locks: request.carried.iter().flat_map(locks).collect(),
             not_carried: request
                 .not_carried
                 .chars()
@@ -206,6 +210,12 @@ fn carried(votes: &v1::CarriedVotes, mode: Mode) -> Result<(Voters, bool), ApiEr
         voters.ok_or_else(|| ApiError::new(Code::Malformed, detail))?,
         votes.proved,
     ))
+}
+
+/// What is no number is nobody's lock.
+fn locks(votes: &v1::CarriedVotes) -> impl Iterator<Item = i64> {
+    let named = votes.locks.split(',').take(VOTERS_MAX);
+    named.filter_map(|lock| lock.parse().ok())
 }
 
 fn parts(parts: &[v1::Part], config: &Config) -> Result<Vec<(String, Payload)>, ApiError> {

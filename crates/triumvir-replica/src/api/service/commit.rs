@@ -123,6 +123,7 @@ impl Service {
                 own_id: checked.own_id,
                 applied: checked.applied,
                 recorded: checked.recorded,
+                locks: checked.locks.clone(),
                 not_carried: checked.not_carried.clone(),
                 trace: checked.trace,
                 _charge: charge.clone(),

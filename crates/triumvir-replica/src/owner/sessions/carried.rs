@@ -74,6 +74,17 @@ impl Sessions {
         }
     }
 
+    /// The first of `voters` whose holder does not offer one of `locks`. A former primary can still have an earlier lock.
+    pub(in crate::owner) fn void_vote(
+        &self,
+        voters: &[ParticipantId],
+        locks: &[i64],
+    ) -> Option<ParticipantId> {
+        let lock = |id| Some(self.sessions.get(id)?.offer.as_ref()?.lock);
+        let counts = |id| lock(id).is_some_and(|own| own != 0 && locks.contains(&own));
+        voters.iter().find(|id| !counts(id)).copied()
+    }
+
     /// How an application carries the vote of `participant`, or why it cannot.
     pub(crate) fn offer(
         &self,

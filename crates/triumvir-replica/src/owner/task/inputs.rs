@@ -292,20 +292,21 @@ impl Owner {
             self.limited_clients.insert(txn, client);
         }
         let is_proved = terms.digest.is_carried() && submission.payloads.is_empty();
+        let void = is_proved.then(|| self.sessions.void_vote(&terms.participants, &call.locks));
+        let void = void.flatten();
         let caller = self.callers.enter(txn, applied, reply);
         if call.recorded {
             self.callers.await_record(caller, txn);
         }
         if let Role::Leading(leading) = &mut self.role {
             let mut out = CoordinatorOutputs::default();
-            leading
-                .coordinator
-                .handle_commit(&self.decisions, caller, submission, &mut out);
+            let (coordinator, decisions) = (&mut leading.coordinator, &self.decisions);
+            coordinator.handle_commit_without(decisions, caller, submission, void, &mut out);
             self.carry_out_traced(out, trace);
         }
         if self.history.get(txn).is_some() {
             self.history.set_terms(txn, &terms);
-            self.history.set_path(txn, is_proved, call.not_carried);
+            self.note_path(txn, is_proved, void, call.not_carried);
         }
         self.answer_recorded(txn);
         if let Some(trace) = trace {

@@ -290,7 +290,8 @@ def commit_request(work: Branches, fields: str, patience: float) -> Exchange:
     said = work._state.commit
     parts = ",".join(document(name, part) for name, part in work.parts.items())
     if said.voters:
-        fields += f',"carried":{json.dumps({"voters": said.voters, "proved": not said.not_carried})}'
+        carried = {"voters": said.voters, "locks": said.locks, "proved": not said.not_carried}
+        fields += f',"carried":{json.dumps(carried)}'
     if said.not_carried:
         fields += f',"not_carried":{json.dumps(said.not_carried)}'
     body = f'{{"parts":[{parts}],"first_attempt":{json.dumps(work._first_attempt)}{fields}}}'

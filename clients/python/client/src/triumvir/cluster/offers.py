@@ -19,6 +19,8 @@ class Offer:
     """The cluster's statements with which the vote of a database is carried."""
 
     voter: str
+    lock: str
+    """The number of the lock that `vote` looks for."""
     vote: Sequence[str]
     unproved: str
     """The number of the error after which the work is prepared, but the vote is not proved."""

@@ -31,7 +31,7 @@ def prepare(transaction: Branches) -> Steps[list[Voter]]:
     else:
         yield from voters[0].vote(digits)
     transaction.parts.update({one.name: {"prepared": True} for one in voters})
-    request.voters = digits
+    request.voters, request.locks = digits, ",".join(one.offer.lock for one in voters)
     request.not_carried = next((f"{one.name}: {one.unproved}" for one in voters if one.unproved), "")
     if not request.not_carried:
         return voters

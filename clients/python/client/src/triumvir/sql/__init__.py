@@ -28,6 +28,8 @@ MYSQL_TIMEOUT_AFTER_ONCE = (
 MYSQL_RESTORE = (
     "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 )
+# With this, MariaDB ends the session if its closing never arrives. The adapter may lack the right to do so.
+MARIADB_ENDS_SILENCE = "SET wait_timeout = 1, idle_write_transaction_timeout = 1"
 # How often a storage engine has had something to roll back in this session.
 MYSQL_ROLLBACKS = (
     "SELECT variable_value FROM /*M! information_schema. */ /*!80000 performance_schema. */ session_status "
@@ -146,7 +148,7 @@ def mysql(terms: Terms) -> Sql:
 def last_in_mariadb(statements: Sql) -> list[str]:
     """The session ends afterwards, so it needs no restoring."""
     marker, _, end, prepare = statements.last
-    return [compound([marker, end, prepare])]
+    return [compound([marker, end, prepare, MARIADB_ENDS_SILENCE])]
 
 
 def one_phase_in_mysql(terms: Terms, marker: str) -> list[str]:

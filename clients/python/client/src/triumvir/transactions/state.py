@@ -118,6 +118,8 @@ class Commit:
     """Whether the cluster has then given up waiting for the request."""
     voters: str = ""
     """The digits of the databases, if their work was prepared with the statements for carried votes."""
+    locks: str = ""
+    """The locks of their offers, with commas between them."""
     not_carried: str = ""
     """Why its votes are not carried. Without such a reason, those of `voters` are proved."""
     may_be_recorded: bool = False
