@@ -2,6 +2,7 @@
 
 mod application;
 mod conditions;
+mod lost;
 mod rig;
 
 use std::time::Duration;

@@ -326,15 +326,16 @@ impl Parts {
                 Some(registered) => Ok(registered),
                 None => register(&context, &writes, before).await,
             };
-            let (registration, replaced) = match registered {
+            let (registration, left) = match registered {
                 Ok(registered) => registered,
                 Err(error) => return error,
             };
             // The owner task is gone only when the process is about to stop.
-            let _ = context.inbox.send(Input::Registered(registration)).await;
+            let accepted = Input::Registered(registration, left.carried);
+            let _ = context.inbox.send(accepted).await;
             health.set_service_status("", ServingStatus::Serving).await;
             let sessions = sessions::keep_all(context.clone(), registration);
-            let succession = succession::remove_former(&context, &*resource, replaced);
+            let succession = succession::remove_former(&context, &*resource, left.replaced);
             tokio::pin!(sessions);
             tokio::select! {
                 error = &mut sessions => error,

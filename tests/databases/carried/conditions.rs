@@ -1,11 +1,11 @@
 //! Where votes cannot be carried, or not proved, and what operators can do to such work.
 
 use anyhow::ensure;
-use triumvir_client::{Code, CommitError, State, draw_txn, prepared};
+use triumvir_client::{Code, CommitError, draw_txn, prepared};
 use triumvir_testkit::Postgres;
 use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, wait};
 use triumvir_wire::document::carried::mariadb_lock;
-use triumvir_wire::v1::{CarriedStatements, CarriedVotes};
+use triumvir_wire::v1::CarriedVotes;
 
 use super::application::{Application, Step};
 use super::rig::Rig;
@@ -171,57 +171,6 @@ async fn a_semi_synchronous_replica_ends_the_offer() -> anyhow::Result<()> {
     rig.sql(1, semi_sync).await?;
     rig.wait_no_offer(1, "semi-synchronous").await?;
     assert_unproved(application.vote(1).await);
-    Ok(())
-}
-
-/// Proves: work that is gone after its record is reported as a heuristic outcome, and its database is refused until an operator
-/// has acted. The lists name that transaction, but no commit that has lost only its row in the journal.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_has_lost_a_commit_is_refused() -> anyhow::Result<()> {
-    let Some(mut rig) = Rig::open(Setup::new()).await? else {
-        return Ok(());
-    };
-    let kept = Application::at(&rig, Step::Commits).await?;
-    rig.system.wait_state(kept.txn, State::Ended).await?;
-    let lost = loop {
-        let mut application = Application::at(&rig, Step::Record).await?;
-        replicas()
-            .iter()
-            .try_for_each(|one| rig.system.cluster.pause(one))?;
-        let undo =
-            |offer: &CarriedStatements| offer.commit.join("; ").replace("XA COMMIT", "XA ROLLBACK");
-        let undone = application.send(1, undo).await;
-        // If this fails, the adapter has taken that branch over, and commits it.
-        let _ = application.send(0, |offer| offer.commit.join("; ")).await;
-        replicas()
-            .iter()
-            .try_for_each(|one| rig.system.cluster.resume(one))?;
-        if undone.is_ok() {
-            break application.txn.to_string();
-        }
-    };
-    let refusal = async || {
-        let shown = rig.system.run(&["journal", "show", "stock"]).await?;
-        let is_refused = shown
-            .stdout
-            .contains("lacks the work of a committed transaction");
-        Ok(is_refused.then_some(()).ok_or(shown))
-    };
-    wait("the journal to be refused", refusal).await?;
-    let described = rig.system.run(&["describe", &lost]).await?.stdout;
-    ensure!(
-        described.contains("neither the prepared work"),
-        "{described}"
-    );
-
-    let forget = format!("delete from triumvir_journal where txn = '{}'", kept.txn);
-    rig.sql(1, &forget).await?;
-    let go_on = ["journal", "go-on", "stock", "--because", "a test"];
-    let listed = rig.system.run(&go_on).await?.stdout;
-    ensure!(listed.contains(&lost), "{listed}");
-    ensure!(!listed.contains(&kept.txn.to_string()), "{listed}");
-    let next = Application::at(&rig, Step::Commits).await?;
-    ensure!(rig.wait_end(next.txn).await?);
     Ok(())
 }
 

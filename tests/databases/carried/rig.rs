@@ -57,7 +57,7 @@ impl Rig {
         self.sql(1, copy).await.map(drop)
     }
 
-    async fn begin(&self) -> Result<Vec<BranchStatements>, String> {
+    pub(super) async fn begin(&self) -> Result<Vec<BranchStatements>, String> {
         let begun = self
             .system
             .client

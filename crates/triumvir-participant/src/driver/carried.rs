@@ -1,9 +1,10 @@
 //! Holds back the requests about a carried branch until it is taken over. See docs/internals/carried-votes.md.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::task::JoinSet;
 use triumvir_protocol::{
     Digest, Fate, Horizon, HorizonNotice, NotJoined, ParticipantOutputs, ReplicaId, Request,
@@ -308,6 +309,27 @@ impl Driver {
             }
         }
         self.absorb(out, None);
+    }
+
+    /// Ends the term if the database lacks the work of a `recorded` commit. So nothing builds on a failover that has lost one.
+    pub(super) async fn look_for(&mut self, mut recorded: Vec<TxnId>) {
+        let Some(carried) = self.carried.as_ref().filter(|_| !recorded.is_empty()) else {
+            return;
+        };
+        let carrier = carried.background.carrier.clone();
+        self.load_rows(recorded.clone()).await;
+        // In the other order, a commit between the two lists would be in neither.
+        let prepared = self.or_stop(carrier.prepared().await).await;
+        let mut found: BTreeSet<_> = prepared.into_iter().map(|(txn, _)| txn).collect();
+        found.extend(self.or_stop(carrier.committed(&recorded).await).await);
+        recorded
+            .retain(|txn| !found.contains(txn) && !self.participant.branches().contains_key(txn));
+        if !recorded.is_empty() {
+            join_all(recorded.into_iter().map(|txn| carrier.report_lost(txn))).await;
+            let damage = Write::of(JournalEntry::Damage(LOST));
+            // The writer's failure ends the term.
+            let _ = self.submitter.writes().force(damage).await;
+        }
     }
 
     /// Offers to the cluster that has accepted this holder, if one has.

@@ -31,8 +31,10 @@ impl Driver {
                 let _ = reply.send(joined);
             }
             input => {
-                if let Input::Lost(_) = input {
-                    self.take_over_all().await;
+                match &input {
+                    Input::Lost(_) => _ = self.take_over_all().await,
+                    Input::Registered(_, recorded) => self.look_for(recorded.clone()).await,
+                    _ => {}
                 }
                 self.load_for(&input).await;
                 self.on_input(input);
@@ -82,7 +84,7 @@ impl Driver {
                     self.request((source, is_awaited.then_some(replica)), asked, &mut out);
                 }
             }
-            Input::Registered(registration) => {
+            Input::Registered(registration, _) => {
                 self.registered = true;
                 let writes = self.submitter.writes();
                 self.calls.registered(registration, writes);

@@ -37,8 +37,8 @@ pub(crate) struct Registration {
 /// An input of the owner task, which runs the driver.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// The cluster has accepted the data directory and this start.
-    Registered(Registration),
+    /// The cluster has accepted the data directory and this start. The ids are those of `RegisterResponse.carried`.
+    Registered(Registration, Vec<TxnId>),
     /// An operator drains this participant, or resumes it. The reply has the undecided transactions. It is sent
     /// once the change and all earlier records are durable.
     SetDrained {

@@ -53,14 +53,22 @@ impl Before {
     }
 }
 
+/// What earlier starts have left to this one.
+#[derive(Debug)]
+pub(crate) struct Left {
+    /// The participants whose lost data directory this one replaces, if transactions still wait for them.
+    pub(crate) replaced: Vec<ParticipantId>,
+    /// See `RegisterResponse.carried`.
+    pub(crate) carried: Vec<TxnId>,
+}
+
 /// Registers this start with the first replica that accepts it. Retries until a replica accepts it or
-/// the refusal is final. The result is durable on return. Also returns the participants whose lost data directory
-/// this one replaces, if transactions still wait for them.
+/// the refusal is final. The result is durable on return.
 pub(crate) async fn register(
     context: &Context,
     writes: &Writes,
     before: Before,
-) -> Result<(Registration, Vec<ParticipantId>), RunError> {
+) -> Result<(Registration, Left), RunError> {
     if let Some(admitted) = context.oversight.admitted.clone()
         && admitted.await.is_err()
     {
@@ -72,21 +80,22 @@ pub(crate) async fn register(
         return Ok(registered);
     }
     // The former holder may still send the registration that it has begun. After another one, the cluster refuses that.
-    let (first, replaced) = registered;
+    let (first, Left { replaced, .. }) = registered;
     let before = Before {
         registration: Some((first.id, first.incarnation)),
         name_since_millis: Some(first.name_since_millis),
         nonce: None,
         ..before
     };
-    Ok((register_once(context, writes, before).await?.0, replaced))
+    let (second, left) = register_once(context, writes, before).await?;
+    Ok((second, Left { replaced, ..left }))
 }
 
 async fn register_once(
     context: &Context,
     writes: &Writes,
     before: Before,
-) -> Result<(Registration, Vec<ParticipantId>), RunError> {
+) -> Result<(Registration, Left), RunError> {
     let stored = before.registration;
     let nonce = match before.nonce {
         Some(nonce) => nonce,
@@ -127,7 +136,13 @@ async fn register_once(
         name_since_millis: since,
     };
     let replaced = response.replaced.into_iter().map(ParticipantId);
-    Ok((registration, replaced.collect()))
+    let carried = response.carried.iter().map(|txn| ids::txn("carried", txn));
+    let carried = carried.collect::<Result<_, _>>();
+    let left = Left {
+        replaced: replaced.collect(),
+        carried: carried.map_err(|error| RunError::Refused(error.into()))?,
+    };
+    Ok((registration, left))
 }
 
 /// Repeats the registration of this start. A cluster that was restored from an older state does not know it.

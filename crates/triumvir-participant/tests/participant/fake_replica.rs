@@ -288,6 +288,7 @@ impl Participants for Service {
             incarnation: incarnation.0,
             directory: Some(state.directory()),
             replaced: Vec::new(),
+            carried: Vec::new(),
         }))
     }
 

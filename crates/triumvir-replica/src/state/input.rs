@@ -88,6 +88,8 @@ pub(crate) struct Registered {
     pub(crate) name_since_millis: u64,
     /// Former participants of this name that are replaced and not removed.
     pub(crate) replaced: Vec<ParticipantId>,
+    /// The open records of commits for which its vote was carried.
+    pub(crate) carried: Vec<TxnId>,
 }
 
 /// Why a participant is not registered.

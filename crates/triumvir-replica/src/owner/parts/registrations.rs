@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use triumvir_protocol::{
-    Decisions, DiskId, Horizon, Incarnation, ParticipantId, Record, Register, RegistrationRefused,
-    TxnId,
+    Decision, Decisions, DiskId, Horizon, Incarnation, ParticipantId, Record, Register,
+    RegistrationRefused, TxnId,
 };
 
 use super::audit;
@@ -162,9 +162,14 @@ fn registered(
     let replaced = all
         .iter()
         .filter(|(_, known)| known.name == own.name && known.replaced && !known.removed);
+    let carried = decisions.open().iter().filter(|(_, open)| {
+        let commits = open.accepted.value == Decision::Commit;
+        commits && open.terms.digest.is_carried() && open.voters.contains(&participant)
+    });
     Registered {
         participant,
         incarnation,
+        carried: carried.map(|(txn, _)| *txn).collect(),
         name_since_millis: own.name_since_millis,
         replaced: replaced.map(|(id, _)| *id).collect(),
     }

@@ -107,6 +107,12 @@ fn response(shared: &Shared, registered: &Registered) -> v1::RegisterResponse {
         directory: Some(shared.view().directory.wire.clone()),
         name_since_millis: registered.name_since_millis,
         replaced: registered.replaced.iter().map(|id| id.0).collect(),
+        carried: registered
+            .carried
+            .iter()
+            .copied()
+            .map(ids::txn_bytes)
+            .collect(),
     }
 }
 
