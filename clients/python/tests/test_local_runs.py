@@ -26,7 +26,9 @@ from triumvir import Later, Refused, Triumvir
 from triumvir.sagas.worker import Worker
 
 LIBRARIES = [*stacks.REGISTERED, *stacks.POOLS]
-BOTH = [stacks.REGISTERED[0], next(stack for stack in LIBRARIES if stack.is_async)]
+# For MariaDB, none of them is asynchronous.
+ASYNC = stacks.Alchemy("aiomysql", with_session=True, is_async=True).registered()
+BOTH = [stacks.REGISTERED[0], next((stack for stack in LIBRARIES if stack.is_async), ASYNC)]
 
 
 def using(chosen):
