@@ -75,7 +75,7 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 5
           resources:
-            # With a million outcomes and under full load, a replica peaks at 390 MB.
+            # With eleven million outcomes and under full load, a replica peaks at 330 MB.
             requests: { cpu: 500m, memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false

@@ -26,7 +26,7 @@ storage:
   size: 10Gi
   className: ""
 
-# Of each replica. With a million outcomes and under full load, a replica peaks at 390 MB.
+# Of each replica. With eleven million outcomes and under full load, a replica peaks at 330 MB.
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 2Gi }

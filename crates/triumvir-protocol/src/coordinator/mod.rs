@@ -148,6 +148,11 @@ impl Coordinator {
                     .or_insert_with(|| InFlight::ended(decisions, terms));
                 transaction.callers.insert(caller);
                 transaction.answer_committed(txn, out);
+                // Carried work has no results to wait for, so no timer would remove it.
+                if transaction.callers.is_empty() && transaction.terms.digest.is_carried() {
+                    self.recount(txn);
+                    self.remove(txn);
+                }
             }
             RecordState::Open(open) if !same(open.terms.digest) => {
                 out.reply(caller, txn, Reply::IdInUse);
