@@ -33,7 +33,7 @@ pub(super) struct Application {
     pub(super) txn: TxnId,
     client: Client,
     pub(super) sessions: Vec<Console>,
-    offers: Vec<CarriedStatements>,
+    pub(super) offers: Vec<CarriedStatements>,
     /// The last step that has succeeded.
     pub(super) done: Option<Step>,
 }

@@ -86,6 +86,26 @@ async fn the_lock_of_an_earlier_holder_proves_no_vote() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Proves: a transaction is not aborted because a holder has changed while its request was on the way.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_adapters_vote_if_a_lock_has_changed() -> anyhow::Result<()> {
+    let Some(rig) = Rig::open(Setup::new()).await? else {
+        return Ok(());
+    };
+    let attempt = async || {
+        let mut application = Application::at(&rig, Step::Votes).await?;
+        application.offers[1].lock = "1".to_owned();
+        let ended = application.hand_over(true).await;
+        let is_committed = rig.wait_end(application.txn).await?;
+        ensure!(is_committed == ended.is_ok(), "{ended:?}");
+        Ok(ended.map(|_| application.txn))
+    };
+    let txn = wait("a commit in time", attempt).await?.to_string();
+    let described = rig.system.run_ok(&["describe", &txn]).await?.stdout;
+    ensure!(described.contains("no longer has"), "{described}");
+    Ok(())
+}
+
 /// Proves: a server's own limits for idle transactions do not keep the rows of an application that hangs, and its session has
 /// them again after a commit.
 #[tokio::test(flavor = "multi_thread")]

@@ -111,6 +111,9 @@ impl InFlight {
                     self.ask_vote(txn, from, out);
                 } else if self.state == InFlightState::Voting && rules.read_without_work() {
                     self.on_vote(txn, from, [].into(), false, out);
+                } else if self.checks_proof {
+                    // The application has prepared its work somewhere else.
+                    self.propose_abort(txn, AbortReason::VoteTimeout(from), out);
                 }
             }
             Answer::Ack { ballot } => self.on_ack(rules, txn, from, ballot, out),

@@ -4,12 +4,12 @@
 
 use super::in_flight::{InFlight, InFlightState};
 use super::outputs::CoordinatorOutputs;
-use crate::{AbortReason, ParticipantId, Payload, TxnId};
+use crate::{ParticipantId, Payload, TxnId};
 
 impl InFlight {
     /// Whether only a request of the application can lead to a commit. It may have rolled back before it has sent one.
     pub(super) fn awaits_application(&self) -> bool {
-        self.terms.digest.is_carried() && self.payloads.is_empty()
+        self.terms.digest.is_carried() && self.payloads.is_empty() && !self.checks_proof
     }
 
     /// Goes on after a commit request. If the record exists, the application has left the rest to the participants.
@@ -20,9 +20,10 @@ impl InFlight {
         void: Option<ParticipantId>,
         out: &mut CoordinatorOutputs,
     ) {
-        if let Some(voter) = void.filter(|_| self.state == InFlightState::Voting) {
-            // No other vote can come, because nobody is asked.
-            return self.propose_abort(txn, AbortReason::VoteTimeout(voter), out);
+        if void.is_some() && self.state == InFlightState::Voting {
+            // Without payloads, a holder takes its branch over before it answers, even if it is drained.
+            self.checks_proof = true;
+            return self.ask_votes(txn, out);
         }
         let voters = self.terms.participants.clone();
         for &voter in voters.iter() {

@@ -16,6 +16,8 @@ pub(super) struct InFlight {
     pub(super) terms: Terms,
     pub(super) age: TxnId,
     pub(super) payloads: BTreeMap<ParticipantId, Payload>,
+    /// Whether the participants are asked although the application has proved their votes, because a lock has changed.
+    pub(super) checks_proof: bool,
     pub(super) yes: BTreeSet<ParticipantId>,
     pub(super) read: BTreeSet<ParticipantId>,
     pub(super) results: BTreeMap<ParticipantId, Payload>,
@@ -71,6 +73,7 @@ impl InFlight {
             terms,
             age,
             payloads,
+            checks_proof: false,
             yes: BTreeSet::new(),
             read: BTreeSet::new(),
             pending: None,

@@ -21,7 +21,7 @@ pub(crate) enum Rule {
     CommitWithoutStandby,
     /// Rule 5: the application sends a proved or an unproved request, and never both for one id.
     OneRequest,
-    /// Rule 6: a leader asks for votes only on an unproved request. It never adopts the transaction.
+    /// Rule 6: a leader asks for votes only on a request whose votes do not count. It never adopts the transaction.
     NoAdoption,
     /// Rule 7: the application rolls back only before it has sent a request, or after the cluster has answered *aborted*.
     GiveUpBeforeRequest,

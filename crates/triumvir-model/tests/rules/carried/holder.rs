@@ -144,7 +144,10 @@ impl Bounds {
 
     /// Answers the leader after an unproved request. This NO has a row in the journal, but nothing under the marker's key.
     fn vote(&self, state: &mut State, at: usize, is_yes: bool) -> Option<()> {
-        when(state.application.has_sent_unproved || is_yes && self.breaks(Rule::NoAdoption))?;
+        // The leader also asks if a proof names an earlier lock. A NO to that follows a takeover.
+        let checks_proof = state.application.has_sent_proved && self.has(Event::FormerPrimary);
+        let may_say_yes = checks_proof || self.breaks(Rule::NoAdoption);
+        when(state.application.has_sent_unproved || is_yes && may_say_yes)?;
         when(self.hears(state, at))?;
         let site = &mut state.sites[at];
         if is_yes {
