@@ -24,6 +24,8 @@ EXPECTED = {
     ("mariadb", True): ["SET", "XA START", "insert", VOTE, "BEGIN NOT ATOMIC SET; XA COMMIT; END"],
     ("mariadb", False): ["SET", "XA START", "SELECT", "insert", "SELECT", COMPOUND, "connect", "select_db", "SET"],
 }
+# In a registered MariaDB without an offer. Each transaction has a new connection, which is checked.
+NOT_CARRIED = ["connect", "SELECT", "ROLLBACK", "SET", "XA START", "insert", COMPOUND]
 
 
 @pytest.mark.parametrize("is_registered", [True, False])
@@ -48,6 +50,8 @@ def test_the_round_trips_of_a_commit(offers, monkeypatch, is_registered):
 
     [(version,)] = servers.query("orders", "select version()")
     server = "mariadb" if "MariaDB" in version else "mysql" if IS_MYSQL else "postgres"
+    lacks_offer = server == "mariadb" and is_registered and not servers.can_carry()
+    expected = NOT_CARRIED if lacks_offer else EXPECTED[server, is_registered]
     sent, client = [], Triumvir(databases={"orders": lend} if is_registered else None)
     with closing(servers.connect("orders")) as connection:
         if IS_MYSQL:
@@ -62,8 +66,8 @@ def test_the_round_trips_of_a_commit(offers, monkeypatch, is_registered):
         # On a busy machine, the adapter may take a carried branch over.
         for _ in range(20 if is_registered and servers.can_carry() else 1):
             client.transact(work)
-            if sent == EXPECTED[server, is_registered]:
+            if sent == expected:
                 break
-        assert sent == EXPECTED[server, is_registered], str(sent)
+        assert sent == expected, str(sent)
         lend()  # PyMySQL cannot close a connection twice.
     client.close()
