@@ -6,6 +6,7 @@ import re
 import subprocess
 import uuid
 from contextlib import closing, nullcontext, suppress
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 
 import outboxes
@@ -13,8 +14,9 @@ import pytest
 import servers
 import stacks
 from django.core.management import call_command
-from django.db import connections
+from django.db import connections, migrations
 from django.db import transaction as plain
+from django.db.migrations.state import ProjectState
 from django.test import override_settings
 from sagas import LONG, Flow, fail
 from servers import IS_MYSQL
@@ -22,6 +24,7 @@ from stacks import done
 
 from triumvir import AsyncOutbox, Outbox, Triumvir
 from triumvir.django.outbox import Outbox as DjangoOutbox
+from triumvir.django.outbox.operations import STATEMENTS, ExtendTable
 from triumvir.testing import Fake
 from triumvir.testing.cluster import program
 
@@ -35,6 +38,16 @@ def using(chosen):
 
 @pytest.fixture(scope="module", autouse=True)
 def table():
+    outboxes.create_table("stock")
+
+
+@pytest.fixture
+def extended():
+    """The table after `triumvir outbox migration`."""
+    outboxes.create_table("stock")
+    for statement in STATEMENTS["mysql" if IS_MYSQL else "postgresql"]:
+        servers.query("stock", statement)
+    yield
     outboxes.create_table("stock")
 
 
@@ -112,6 +125,45 @@ def test_only_the_attempt_at_a_local_step_that_commits_has_rows(stack, at, monke
     assert rows(at) == [{"publish": [{"to": "a", "data": 1}]}]
 
 
+@using(stacks.ALL)
+def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended):
+    time = datetime.fromtimestamp(2_000_000_000, timezone(timedelta(hours=-7))).replace(microsecond=1)
+
+    async def work(transaction):
+        async with stack.at(transaction, "stock") as stock:
+            outbox = outbox_on(stack, stock)
+            await stack.execute(stock, "set time_zone = '+09:00'" if IS_MYSQL else "set local timezone = 'Asia/Tokyo'")
+            await done(outbox.publish(at, MESSAGE, not_before=time))
+            await done(outbox.start(at, 1, not_before=time))
+            await done(outbox.signal(at, 1, "paid", not_before=time))
+            await done(outbox.signal_or_start(at, 1, "paid", not_before=time))
+            await done(outbox.publish(at, MESSAGE))
+            if IS_MYSQL:
+                await stack.execute(stock, "set time_zone = default")
+                with pytest.raises(ValueError, match="at most 2038"):
+                    await done(outbox.start(at, 2, not_before=time.replace(year=2039)))
+
+    stack.run(stack.transact(work))
+    assert servers.left_prepared() == []
+    seconds = "unix_timestamp(not_before)" if IS_MYSQL else "extract(epoch from not_before)"
+    stored = servers.query("stock", f"select {seconds} from triumvir_outbox order by id")
+    assert [one and f"{one:.6f}" for (one,) in stored] == ["2000000000.000001"] * 4 + [None]
+
+
+@using([stack for stack in stacks.DRIVERS if stack.autocommit] + stacks.DJANGO[:1])
+def test_the_fake_leaves_a_row_until_its_time(stack, extended):
+    async def relay():
+        async with stack.alone("stock") as connection:
+            outbox = outbox_on(stack, connection)
+            await done(outbox.publish("events", MESSAGE, not_before=datetime.now(timezone.utc) + timedelta(hours=1)))
+            early = await done(fake.relay(outbox))
+            fake.advance(timedelta(minutes=70))
+            return early, await done(fake.relay(outbox))
+
+    with Fake() as fake:
+        assert stack.run(relay()) == ([], [("events", {"publish": [MESSAGE]})])
+
+
 def test_with_autocommit_a_row_commits_at_once(at):
     with servers.connect("stock") as connection:
         Outbox(connection).publish(at, MESSAGE)
@@ -179,6 +231,27 @@ if stacks.HAS_DJANGO:
             monkeypatch.setattr("project.Router.allow_migrate", lambda *_: False, raising=False)
             manage("migrate")
             assert "triumvir_outbox" not in connections["orders"].introspection.table_names()
+
+    def test_a_migration_of_the_project_extends_the_table(monkeypatch):
+        migration = migrations.Migration("0002_extend_outbox", "shop")
+        migration.operations = [ExtendTable()]
+
+        def run(direction):
+            with connections["orders"].schema_editor() as editor:
+                direction(ProjectState(), editor)
+            with connections["orders"].cursor() as cursor:
+                cursor.execute("select * from triumvir_outbox")
+                return {column[0] for column in cursor.description} >= {"not_before", "sent_at"}
+
+        connections.close_all()
+        monkeypatch.setitem(connections["orders"].settings_dict, "USER", "app")
+        outboxes.create_table("orders")
+        with closing(connections["orders"]):
+            with monkeypatch.context() as patch:
+                patch.setattr("project.Router.allow_migrate", lambda _, db, app: app == "shop", raising=False)
+                assert not run(migration.apply)
+            assert [run(one) for one in (migration.apply, migration.unapply, migration.apply)] == [True] * 3
+        outboxes.create_table("orders")
 
     @pytest.mark.parametrize("atomic", [nullcontext, plain.atomic])
     def test_django_needs_no_block_of_the_package(atomic, at):

@@ -3,6 +3,7 @@
 import enum
 import sqlite3
 from contextlib import suppress
+from datetime import date, datetime, timedelta, timezone
 from unittest import mock
 
 import pytest
@@ -72,6 +73,8 @@ def test_what_could_never_be_delivered_is_refused_at_once(lite):
         ("no JSON value", lambda: outbox.start("order", 1, object())),
         ("may have 16384", lambda: outbox.start("order", 1, "x" * 20_000)),
         ("signal's name", lambda: outbox.signal("order", 1, 'a"')),
+        ("needs a time zone", lambda: outbox.publish("events", MESSAGE, not_before=datetime(2030, 1, 1))),
+        ("is a datetime", lambda: outbox.start("order", 1, not_before=date(2030, 1, 1))),
     ]:
         with pytest.raises((TypeError, ValueError), match=text):
             wrong()
@@ -108,3 +111,15 @@ def test_the_fake_relays_what_is_committed(triumvir_fake, lite):
     outbox.signal("order", 1, "paid")
     with pytest.raises(Refused, match="TV0063"):
         fake.relay(outbox)
+
+
+@pytest.mark.parametrize("is_mock", [False, True])
+def test_the_fake_relays_no_row_before_its_time(triumvir_fake, lite, is_mock):
+    lite.execute("alter table triumvir_outbox add column not_before text")
+    outbox, now = Outbox(mock.Mock() if is_mock else lite), datetime.now(timezone(timedelta(hours=-9)))
+    outbox.publish("later", MESSAGE, not_before=now + timedelta(hours=2))
+    outbox.publish("past", MESSAGE, not_before=datetime.min.replace(tzinfo=now.tzinfo))
+    outbox.publish("now", MESSAGE)
+    for expected in ["past", "now"], [], ["later"], []:
+        assert [at for at, _ in triumvir_fake.relay(outbox)] == expected
+        triumvir_fake.advance(timedelta(minutes=61))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
+from datetime import datetime, timezone
 from typing import Any
 
 from .cluster.data import ENCODER, KEEP, Key, saga_name, signal_id, word, written
@@ -18,6 +19,10 @@ from .values import encoded, write
 Message = Mapping[str, Any]
 
 INSERT = "INSERT INTO triumvir_outbox (at, part) VALUES ({}, {})"
+INSERT_LATER = "INSERT INTO triumvir_outbox (at, part, not_before) VALUES ({}, {}, %s)"
+# The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
+FIRST = datetime(1970, 1, 1, 0, 0, 1, tzinfo=timezone.utc)
+LAST = datetime(2038, 1, 19, 3, 14, 7, tzinfo=timezone.utc)
 MESSAGES_MAX = 1000
 PART_MAX = 2 << 20
 
@@ -35,7 +40,7 @@ class BaseOutbox:
     def _connection(self) -> Any:
         return self._given
 
-    def _publish(self, participant: str, messages: Sequence[Message]) -> Steps[None]:
+    def _publish(self, participant: str, messages: Sequence[Message], not_before: datetime | None) -> Steps[None]:
         if not isinstance(participant, str) or not NAME.fullmatch(participant):
             raise Malformed(
                 f"{participant!r:.80} is not the name of a participant, which has 1 to 40 lowercase letters, digits "
@@ -49,13 +54,20 @@ class BaseOutbox:
         part = '{"publish":[' + ",".join(message_text(at, one, parent) for one in messages) + "]}"
         if len(part) > PART_MAX:
             raise Malformed(f"{at}: the messages have {len(part)} bytes as JSON, and may have {PART_MAX}")
-        return self._insert(at, part)
+        return self._insert(at, part, checked_time(not_before))
 
-    def _start(self, kind: str, key: Key, input: object) -> Steps[None]:
-        return self._for_saga(kind, key, "start", f'"input":{written("the input", input)}')
+    def _start(self, kind: str, key: Key, input: object, not_before: datetime | None) -> Steps[None]:
+        return self._for_saga(kind, key, "start", f'"input":{written("the input", input)}', not_before)
 
     def _signal(
-        self, kind: str, key: Key, name: str, value: object, id: Key | None, input: object = KEEP
+        self,
+        kind: str,
+        key: Key,
+        name: str,
+        value: object,
+        id: Key | None,
+        not_before: datetime | None,
+        input: object = KEEP,
     ) -> Steps[None]:
         wait = word("a signal's name", name)
         fields = f'"name":"{wait}","value":{written("the signal", value)}'
@@ -63,63 +75,108 @@ class BaseOutbox:
             fields += f',"id":{json.dumps(signal_id(id))}'
         if input is not KEEP:
             fields += f',"start":{{"input":{written("the input", input)}}}'
-        return self._for_saga(kind, key, "signal", fields)
+        return self._for_saga(kind, key, "signal", fields, not_before)
 
-    def _for_saga(self, kind: str, key: Key, verb: str, fields: str) -> Steps[None]:
+    def _for_saga(self, kind: str, key: Key, verb: str, fields: str, not_before: datetime | None) -> Steps[None]:
         kind, _, text = saga_name(word("a saga's kind", kind), key).partition("/")
         part = f'{{"{verb}":{{"key":{json.dumps(text)},{fields}}}}}'
         # ASCII arrives exactly, whatever the character set of the connection.
-        return self._insert(f"saga.{kind}", re.sub(r"[^\x00-\x7f]+", lambda found: json.dumps(found[0])[1:-1], part))
+        part = re.sub(r"[^\x00-\x7f]+", lambda found: json.dumps(found[0])[1:-1], part)
+        return self._insert(f"saga.{kind}", part, checked_time(not_before))
 
-    def _insert(self, at: str, part: str) -> Steps[None]:
-        yield from execute(self._connection, INSERT, at, part)
+    def _insert(self, at: str, part: str, not_before: datetime | None) -> Steps[None]:
+        connection = self._connection
+        if not_before is None:
+            yield from execute(connection, INSERT, at, part)
+            return
+        vendor = vendor_of(connection)
+        if vendor == "mysql" and not_before > LAST:
+            raise Malformed(f"in MariaDB and MySQL, `not_before` is at most {LAST}, and not {not_before}")
+        expression, value = time_in_sql(vendor, not_before)
+        yield from execute(connection, INSERT_LATER % expression, at, part, value)
 
 
 class Outbox(BaseOutbox):
     """The outbox in the database of a connection, or of a session of SQLAlchemy. It needs no cluster.
 
-    Each call is one INSERT, which commits or rolls back with the connection's other statements.
+    Each call is one INSERT, which commits or rolls back with the connection's other statements. A row with
+    `not_before` is delivered no earlier than that time, and keeps no order with others. It needs the column that
+    `triumvir outbox migration` adds.
     """
 
-    def publish(self, participant: str, *messages: Message) -> None:
+    def publish(self, participant: str, *messages: Message, not_before: datetime | None = None) -> None:
         """Publishes messages such as `{"to": "orders.created", "data": 42}` through the adapter of a broker."""
-        run(self._publish(participant, messages))
+        run(self._publish(participant, messages, not_before))
 
-    def start(self, kind: str, key: Key, input: object = None) -> None:
+    def start(self, kind: str, key: Key, input: object = None, *, not_before: datetime | None = None) -> None:
         """Starts a saga of this kind."""
-        run(self._start(kind, key, input))
+        run(self._start(kind, key, input, not_before))
 
-    def signal(self, kind: str, key: Key, name: str, value: object = None, *, id: Key | None = None) -> None:
+    def signal(
+        self,
+        kind: str,
+        key: Key,
+        name: str,
+        value: object = None,
+        *,
+        id: Key | None = None,
+        not_before: datetime | None = None,
+    ) -> None:
         """Signals a saga. That ignores a signal whose `id` it has had."""
-        run(self._signal(kind, key, name, value, id))
+        run(self._signal(kind, key, name, value, id, not_before))
 
     def signal_or_start(
-        self, kind: str, key: Key, name: str, value: object = None, *, input: object = None, id: Key | None = None
+        self,
+        kind: str,
+        key: Key,
+        name: str,
+        value: object = None,
+        *,
+        input: object = None,
+        id: Key | None = None,
+        not_before: datetime | None = None,
     ) -> None:
         """Starts a saga unless it exists, whatever its input is, and signals it."""
-        run(self._signal(kind, key, name, value, id, input))
+        run(self._signal(kind, key, name, value, id, not_before, input))
 
 
 class AsyncOutbox(BaseOutbox):
     """`Outbox` for asyncio."""
 
-    async def publish(self, participant: str, *messages: Message) -> None:
+    async def publish(self, participant: str, *messages: Message, not_before: datetime | None = None) -> None:
         """Publishes messages such as `{"to": "orders.created", "data": 42}` through the adapter of a broker."""
-        await run_async(self._publish(participant, messages))
+        await run_async(self._publish(participant, messages, not_before))
 
-    async def start(self, kind: str, key: Key, input: object = None) -> None:
+    async def start(self, kind: str, key: Key, input: object = None, *, not_before: datetime | None = None) -> None:
         """Starts a saga of this kind."""
-        await run_async(self._start(kind, key, input))
+        await run_async(self._start(kind, key, input, not_before))
 
-    async def signal(self, kind: str, key: Key, name: str, value: object = None, *, id: Key | None = None) -> None:
+    async def signal(
+        self,
+        kind: str,
+        key: Key,
+        name: str,
+        value: object = None,
+        *,
+        id: Key | None = None,
+        not_before: datetime | None = None,
+    ) -> None:
         """Signals a saga. That ignores a signal whose `id` it has had."""
-        await run_async(self._signal(kind, key, name, value, id))
+        await run_async(self._signal(kind, key, name, value, id, not_before))
 
     async def signal_or_start(
-        self, kind: str, key: Key, name: str, value: object = None, *, input: object = None, id: Key | None = None
+        self,
+        kind: str,
+        key: Key,
+        name: str,
+        value: object = None,
+        *,
+        input: object = None,
+        id: Key | None = None,
+        not_before: datetime | None = None,
     ) -> None:
         """Starts a saga unless it exists, whatever its input is, and signals it."""
-        await run_async(self._signal(kind, key, name, value, id, input))
+        await run_async(self._signal(kind, key, name, value, id, not_before, input))
 
 
 def message_text(at: str, message: Message, traceparent: str | None) -> str:
@@ -142,6 +199,34 @@ def message_text(at: str, message: Message, traceparent: str | None) -> str:
     if wrong := wrong_message(fields) if isinstance(fields["to"], str) and fields["to"] else "`to` must be text":
         raise Malformed(f"{at}: {wrong}")
     return text
+
+
+def checked_time(time: datetime | None) -> datetime | None:
+    """The same instant in UTC."""
+    if time is None:
+        return None
+    if not isinstance(time, datetime):
+        raise TypeError(f"`not_before` is a datetime, and not {time!r:.80}")
+    if time.utcoffset() is None:
+        raise Malformed("`not_before` needs a time zone, as in `datetime.now(timezone.utc)`")
+    return max(time, FIRST).astimezone(timezone.utc)
+
+
+def time_in_sql(vendor: str, time: datetime) -> tuple[str, object]:
+    """An expression and its value for a time in UTC. They do not depend on the time zone of the session."""
+    if vendor == "mysql":
+        return "FROM_UNIXTIME({})", f"{time.timestamp():.6f}"
+    return "{}", time.strftime("%Y-%m-%d %H:%M:%S.%f") if vendor == "sqlite" else time
+
+
+def vendor_of(connection: Any) -> str:
+    """The kind of database, by Django's name for it."""
+    if is_alchemy(connection):
+        name: str = (connection.get_bind() if hasattr(connection, "get_bind") else connection).dialect.name
+        return "mysql" if name == "mariadb" else name
+    if hasattr(connection, "get_server_info") or hasattr(connection, "thread_id"):
+        return "mysql"
+    return "sqlite" if hasattr(connection, "set_authorizer") else getattr(connection, "vendor", "postgresql")
 
 
 def is_alchemy(connection: Any) -> bool:

@@ -104,6 +104,7 @@ class Fake(KeptWork):
         """Takes the rows out of an outbox, and returns each as `(at, part)`. With asyncio, await it.
 
         Those for sagas start or signal them. It reads and deletes on the connection of `outbox`, and does not commit.
+        A row with `not_before` stays until `advance` has reached that time.
         """
         steps = self._relay.deliver(outbox._connection)
         return run_async(steps) if isinstance(outbox, AsyncOutbox) else run(steps)

@@ -4,41 +4,52 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from typing import Any
+from datetime import datetime, timezone
+from typing import Any, Optional
 from unittest.mock import NonCallableMock
 
 from ...cluster.data import ENCODER, Signal, signal_id
-from ...outbox import BaseOutbox, execute
+from ...outbox import BaseOutbox, execute, time_in_sql, vendor_of
 from ...steps import Steps
 from .sagas import Sagas
 
 Row = tuple[str, dict[str, Any]]
-Insert = Callable[[BaseOutbox, str, str], Steps[None]]
+Insert = Callable[[BaseOutbox, str, str, Optional[datetime]], Steps[None]]
+
+# If the table has no column `not_before`, the inner query finds that of `absent`. An error would end the transaction.
+DUE = """SELECT id, at, part FROM triumvir_outbox one, (SELECT %s AS not_before) absent
+WHERE NOT EXISTS (SELECT 1 FROM triumvir_outbox same WHERE same.id = one.id AND not_before > %s) ORDER BY id"""
 
 
 class Relay:
     def __init__(self, sagas: Sagas) -> None:
         self._sagas = sagas
-        self._mocked: dict[NonCallableMock, list[tuple[str, str]]] = {}
+        self._mocked: dict[NonCallableMock, list[tuple[str, str, datetime | None]]] = {}
 
     def beside(self, usual: Insert) -> Insert:
         """A mock has no table, so its rows are kept here."""
 
-        def insert(outbox: BaseOutbox, at: str, part: str) -> Steps[None]:
+        def insert(outbox: BaseOutbox, at: str, part: str, not_before: datetime | None) -> Steps[None]:
             if isinstance(outbox._connection, NonCallableMock):
-                self._mocked.setdefault(outbox._connection, []).append((at, part))
+                self._mocked.setdefault(outbox._connection, []).append((at, part, not_before))
             else:
-                yield from usual(outbox, at, part)
+                yield from usual(outbox, at, part, not_before)
 
         return insert
 
     def deliver(self, connection: Any) -> Steps[list[Row]]:
-        delivered = []
+        delivered, now = [], datetime.fromtimestamp(self._sagas.present() / 1000, timezone.utc)
         if isinstance(connection, NonCallableMock):
-            for at, part in self._mocked.pop(connection, []):
-                delivered.append((yield from self._deliver(at, part)))
+            for at, part, not_before in self._mocked.pop(connection, []):
+                if not_before and not_before > now:
+                    self._mocked.setdefault(connection, []).append((at, part, not_before))
+                else:
+                    delivered.append((yield from self._deliver(at, part)))
             return delivered
-        for row in (yield from execute(connection, "SELECT id, at, part FROM triumvir_outbox ORDER BY id")):
+        vendor = vendor_of(connection)
+        expression, value = time_in_sql(vendor, now)
+        null = "CAST(NULL AS timestamptz)" if vendor == "postgresql" else "NULL"
+        for row in (yield from execute(connection, DUE % (null, expression), value)):
             number, at, part = row.values() if isinstance(row, Mapping) else row
             delivered.append((yield from self._deliver(at, part)))
             yield from execute(connection, "DELETE FROM triumvir_outbox WHERE id = {}", number)

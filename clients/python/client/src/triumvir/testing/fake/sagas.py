@@ -46,6 +46,11 @@ class Sagas:
         # When a worker first waited in the background. Until then, the time stands still.
         self._running_since: float | None = None
 
+    def present(self) -> float:
+        """The fake's time, in Unix milliseconds."""
+        with self._now() as now:
+            return now
+
     def advance(self, millis: float, *, until_timer: bool = False) -> float:
         """Returns how much of the time is left."""
         with self._now() as now:
