@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"triumvir.dev/triumvir/internal/cluster"
@@ -18,7 +21,8 @@ const (
 	messagesMax = 1000
 	partMax     = 2 << 20
 
-	insertRow = "INSERT INTO triumvir_outbox (at, part) "
+	insertRow   = "INSERT INTO triumvir_outbox (at, part) "
+	insertLater = "INSERT INTO triumvir_outbox (at, part, not_before) "
 )
 
 // An Execer is the transaction in which an [Outbox] writes: a [sql.Tx], that of sqlx, or a result of [Wrap] with the
@@ -36,6 +40,16 @@ type Outbox struct {
 	MySQL bool
 	// Trace is as in [Config]. Each message without the header traceparent gets the trace context.
 	Trace func(ctx context.Context, header http.Header)
+
+	notBefore time.Time
+}
+
+// NotBefore returns a copy whose rows are delivered no earlier than t, and keep no order with other rows. The table
+// needs the column not_before, which `triumvir outbox migration` adds. With the zero time, the rows are ordinary ones.
+// In MariaDB and MySQL, a write returns [ErrRefused] for a time after 2038-01-19 03:14:07 UTC.
+func (o Outbox) NotBefore(t time.Time) Outbox {
+	o.notBefore = t
+	return o
 }
 
 // Publish writes one row with 1 to 1,000 messages, and at most 2 MiB, for the broker with this participant's name.
@@ -97,23 +111,49 @@ func (o Outbox) insertSignal(ctx context.Context, tx Execer, kind, key string, s
 }
 
 func (o Outbox) insert(ctx context.Context, tx Execer, at string, part fields) error {
-	text, values := jsontext.Must(part), "VALUES ($1, $2)"
+	text := jsontext.Must(part)
 	if len(text) > partMax {
 		return refusedf("a row of the outbox has %d bytes, and may have %d", len(text), partMax)
 	}
-	if o.MySQL && isPool(tx) && isOutside(ctx) {
-		return insertAlone(ctx, tx, at, string(text))
-	}
+	insert, values, args := insertRow, "$1, $2", []any{at, string(text)}
 	if o.MySQL {
-		values = "VALUES (?, ?)"
+		values = "?, ?"
 	}
-	_, err := tx.ExecContext(ctx, insertRow+values, at, string(text))
+	if !o.notBefore.IsZero() {
+		expression, arg, err := o.timeInSQL()
+		if err != nil {
+			return err
+		}
+		insert, values, args = insertLater, values+", "+expression, append(args, arg)
+	}
+	if o.MySQL && isPool(tx) && isOutside(ctx) {
+		return insertAlone(ctx, tx, insert+"SELECT "+values, args)
+	}
+	_, err := tx.ExecContext(ctx, insert+"VALUES ("+values+")", args...)
 	return err
 }
 
+// timeInSQL returns an expression and its argument, which do not depend on the time zone of the session.
+func (o Outbox) timeInSQL() (string, any, error) {
+	// The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
+	first, last := time.Unix(1, 0).UTC(), time.Unix(math.MaxInt32, 0).UTC()
+	// Rounding up to the column's precision keeps the row from being early.
+	t := o.notBefore.Add(time.Microsecond - 1).Truncate(time.Microsecond).UTC()
+	if t.Before(first) {
+		t = first
+	}
+	if !o.MySQL {
+		return "$3", t, nil
+	}
+	if t.After(last) {
+		return "", nil, refusedf("in MariaDB and MySQL, the time of a row of the outbox is at most %v, not %v", last, t)
+	}
+	return "FROM_UNIXTIME(?)", fmt.Sprintf("%d.%06d", t.Unix(), t.Nanosecond()/1000), nil
+}
+
 // insertAlone writes no row that nobody would commit. Only MariaDB and MySQL read its comment.
-func insertAlone(ctx context.Context, pool Execer, at, part string) error {
-	result, err := pool.ExecContext(ctx, insertRow+"SELECT ?, ? /*! FROM DUAL WHERE @@autocommit */", at, part)
+func insertAlone(ctx context.Context, pool Execer, insert string, args []any) error {
+	result, err := pool.ExecContext(ctx, insert+" /*! FROM DUAL WHERE @@autocommit */", args...)
 	if err != nil {
 		return err
 	}

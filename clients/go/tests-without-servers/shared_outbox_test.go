@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"testing"
+	"time"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/triumvirtest"
@@ -74,4 +75,16 @@ func TestTheFakeTakesRowsWithoutADatabase(t *testing.T) {
 	isPaid(t, fake.Client.Saga("order"))
 	fails(t, outbox.Signal(ctx, fake, "order", "other", "paid", nil), nil, "no saga")
 	fails(t, errorOf(fake.ExecContext(ctx, "delete from t")), nil, "only rows of the outbox")
+}
+
+func TestTheFakeKeepsARowUntilItsTime(t *testing.T) {
+	for _, own := range []triumvir.Outbox{{}, {MySQL: true}} {
+		ctx, fake := t.Context(), triumvirtest.NewFake(t)
+		ok(t, own.NotBefore(fake.Now().Add(time.Hour)).Start(ctx, fake, "order", "later", nil))
+		ok(t, own.NotBefore(fake.Now()).Start(ctx, fake, "order", "now", nil))
+		fake.Advance(time.Hour - time.Millisecond)
+		equal(t, len(fake.Relayed()), 1)
+		fake.Advance(time.Millisecond)
+		equal(t, len(fake.Relayed()), 2)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"entgo.io/ent/dialect"
 	entsql "entgo.io/ent/dialect/sql"
@@ -139,4 +140,51 @@ func TestTheFakeRelaysCommittedRows(t *testing.T) {
 	ok(t, outbox.Start(ctx, s.orders.Execer, "order", "a/'b", "another"))
 	fails(t, fake.Relay(ctx, auditors["orders"]), nil, "cannot be delivered.*another input")
 	equal(t, len(takeRows(t)), 1)
+}
+
+func newOutboxWithTimes(database string) {
+	newOutbox(database)
+	execute(database, "alter table triumvir_outbox add column not_before "+either("timestamptz", "timestamp(6) null"))
+}
+
+func TestARowKeepsItsTimeInAnyTimeZone(t *testing.T) {
+	newOutboxWithTimes("orders")
+	later := outbox.NotBefore(time.Unix(2_000_000_000, 1).In(time.FixedZone("", -7*3600)))
+	count := func(seconds string) (rows int) {
+		stored := either("round(extract(epoch from not_before)::numeric, 6)", "unix_timestamp(not_before)")
+		ok(t, auditors["orders"].QueryRow("select count(*) from triumvir_outbox where "+stored+" = "+seconds).Scan(&rows))
+		execute("orders", "delete from triumvir_outbox")
+		return rows
+	}
+	eachShop(t, func(t *testing.T, s *shop) {
+		ctx := t.Context()
+		ok(t, s.orders.Inner(ctx, func(h Handle) error {
+			return cmp.Or(
+				errorOf(h.Execer.ExecContext(ctx, either("set local timezone = 'Asia/Tokyo'", "set time_zone = '+09:00'"))),
+				later.Publish(ctx, h.Execer, "events", triumvir.Message{To: "a", Data: 1}),
+				later.Start(ctx, h.Execer, "order", "1", nil),
+				later.Signal(ctx, h.Execer, "order", "1", "paid", nil),
+				later.NotBefore(time.Time{}).Start(ctx, h.Execer, "order", "2", nil),
+				errorOf(h.Execer.ExecContext(ctx, either("select 1", "set time_zone = default"))))
+		}))
+		equal(t, count("2000000000.000001"), 3)
+	})
+	ok(t, outbox.NotBefore(time.Unix(-5, 0)).Start(t.Context(), auditors["orders"], "order", "1", nil))
+	equal(t, count("1"), 1)
+	if isMySQL {
+		err := outbox.NotBefore(time.Unix(1<<31, 0)).Start(t.Context(), auditors["orders"], "order", "1", nil)
+		fails(t, err, triumvir.ErrRefused, "at most 2038")
+	}
+}
+
+func TestTheFakeRelaysNoRowBeforeItsTime(t *testing.T) {
+	newOutboxWithTimes("orders")
+	ctx, db, fake := t.Context(), auditors["orders"], triumvirtest.NewFake(t)
+	ok(t, outbox.NotBefore(fake.Now().Add(time.Hour)).Start(ctx, db, "order", "later", nil))
+	ok(t, outbox.Start(ctx, db, "order", "now", nil))
+	for i, by := range []time.Duration{time.Hour - time.Millisecond, time.Millisecond} {
+		fake.Advance(by)
+		ok(t, fake.Relay(ctx, db))
+		equal(t, len(fake.Relayed()), i+1)
+	}
 }

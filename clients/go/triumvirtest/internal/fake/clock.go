@@ -18,10 +18,11 @@ func (f *Fake) Now() (now time.Time) {
 }
 
 func (f *Fake) Advance(by time.Duration) {
-	f.locked(func() {
-		for end := f.now + by.Milliseconds(); f.hop(end); {
-		}
-	})
+	end := f.Now().UnixMilli() + by.Milliseconds()
+	for goesOn := true; goesOn; {
+		f.locked(func() { goesOn = f.hop(end) })
+		f.deliverDue()
+	}
 }
 
 func (f *Fake) RunFor(ctx context.Context, duration time.Duration, workers ...Worker) error {
@@ -36,6 +37,7 @@ func (f *Fake) RunFor(ctx context.Context, duration time.Duration, workers ...Wo
 		}
 		// One worker's step may have made that of another due.
 		f.locked(func() { goesOn = f.claimed != before || f.hop(end) })
+		f.deliverDue()
 	}
 	return nil
 }
@@ -50,6 +52,11 @@ func (f *fakeCluster) hop(end int64) bool {
 			if at > f.now {
 				end = min(end, at)
 			}
+		}
+	}
+	for _, row := range f.later {
+		if row.due > f.now {
+			end = min(end, row.due)
 		}
 	}
 	f.now = end

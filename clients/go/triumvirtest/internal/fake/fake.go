@@ -96,6 +96,7 @@ type fakeCluster struct {
 	begun     int
 	committed []Commit
 	relayed   []Row
+	later     []laterRow // in the order in which they were written
 	failures  map[Point][]error
 	outcomes  map[string]triumvir.Outcome
 	ledger    *ledger.Ledger
