@@ -20,7 +20,7 @@ export {
   Unknown,
 } from "./common/errors";
 export { messageId } from "./messages";
-export { type Outbox, outbox, type OutboxSignalOptions } from "./outbox";
+export { type Outbox, outbox, type OutboxOptions, type OutboxSignalOptions } from "./outbox";
 export type { Once } from "./common/receiving";
 export type { Call, CallAttempt, Choices, Heartbeat, Kind, Position, Step, StepAttempt } from "./sagas/context";
 export type {

@@ -1,5 +1,6 @@
 // Writes rows of the table `triumvir_outbox`. What no cluster would deliver is refused here, where the mistake is made.
 
+import { types } from "node:util";
 import { keyOf, type SagaKey, sagaName, word, written } from "./cluster/saga-data";
 import { traceContext } from "./cluster/trace";
 import { checkOptions } from "./common/checks";
@@ -17,6 +18,15 @@ const PUBLISH = new Set(["publish"]);
 const UNSUPPORTED =
   "`outbox` needs a connection of pg or mysql2, or a transaction of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex " +
   "or postgres.js, and no promise";
+
+/** The options of `outbox`, which apply to each of its rows. */
+export interface OutboxOptions {
+  /**
+   * The rows are delivered no earlier than this, and keep no order with other rows. The table needs the column
+   * `not_before`, which `triumvir outbox migration` adds. In MariaDB and MySQL, it is at most 2038-01-19T03:14:07Z.
+   */
+  notBefore?: Date;
+}
 
 /** The options of a signal in the outbox. */
 export interface OutboxSignalOptions {
@@ -46,15 +56,17 @@ export interface Outbox {
  * Returns the outbox in the database of `transaction`. That is a connection of pg or mysql2, a transaction of Prisma,
  * TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, or the handle of a block or a local step. It needs no client.
  */
-export function outbox(transaction: object): Outbox {
+export function outbox(transaction: object, options: OutboxOptions = {}): Outbox {
+  // As the callback of `map`, it gets an index and an array.
+  const notBefore = typeof options === "number" && arguments.length === 3 ? undefined : timeOf(options);
   async function write(at: string, part: string): Promise<void> {
     const size = Buffer.byteLength(part);
     if (size > PART_MAX) throw new Malformed(`a row of the outbox has ${size} bytes, and may have ${PART_MAX}`);
-    const inserted = insertRow(transaction, at, part);
+    const inserted = insertRow(transaction, at, part, notBefore);
     if (inserted) return void (await inserted);
     const fake = substitute.cluster?.standIn;
     if (!fake || Object(transaction) !== transaction || "then" in transaction) throw new TypeError(UNSUPPORTED);
-    await fake.keepRow(at, part);
+    await fake.keepRow(at, part, notBefore);
   }
   function toSaga(kind: string, key: SagaKey, deed: string, fields: Record<string, string>): Promise<void> {
     const text = JSON.stringify(keyOf(sagaName(word("a saga's kind", kind), key)));
@@ -69,6 +81,17 @@ export function outbox(transaction: object): Outbox {
       await toSaga(kind, key, "signal", signalFields(name, value, options.id, options.start));
     },
   };
+}
+
+/** In Unix milliseconds. */
+function timeOf(options: OutboxOptions): number | undefined {
+  checkOptions(options, "notBefore");
+  const { notBefore } = options;
+  if (notBefore === undefined) return undefined;
+  if (!types.isDate(notBefore) || Number.isNaN(notBefore.getTime())) {
+    throw new TypeError(`\`notBefore\` is a valid Date: ${shown(notBefore)}`);
+  }
+  return notBefore.getTime();
 }
 
 function published(participant: string, messages: Message[]): string {

@@ -138,6 +138,60 @@ describe("the outbox", () => {
   });
 });
 
+const NOT_BEFORE = new Date(2_000_000_000_001);
+
+async function addTimes(test) {
+  const type = isMysql ? "timestamp(6) null" : "timestamptz";
+  await query("orders", `alter table triumvir_outbox add column not_before ${type}`);
+  test.after(() => query("orders", "alter table triumvir_outbox drop column not_before"));
+}
+
+/** `run` gives its function what `outbox` takes. */
+async function storesTheTime(run) {
+  await run(async (db) => {
+    const later = outbox(db, { notBefore: NOT_BEFORE });
+    await later.publish("events", { to: "a", data: "? $1 :time" });
+    await later.start("order", 1);
+    await later.signal("order", 1, "paid");
+  });
+  await until(async () => (await query("orders", "select 1 from triumvir_outbox")).length === 3);
+  const seconds = isMysql ? "unix_timestamp(not_before)" : "extract(epoch from not_before)";
+  const rows = await query("orders", `select ${seconds} as seconds from triumvir_outbox`);
+  assert.deepEqual(rows.map(({ seconds }) => Number(seconds)), Array(3).fill(2_000_000_000.001));
+  assert.match((await takeRows())[0][1], /"\? \$1 :time"/);
+}
+
+withEach("a row with a time", (stack) => {
+  test("keeps it in a block", async (test) => {
+    await addTimes(test);
+    await storesTheTime((work) => stack.client.transact((t) => stack.at(t, "orders", work)));
+  });
+});
+
+withRegistered("a row with a time", (stack, name) => {
+  test("keeps it in an ordinary transaction, and without one", async (test) => {
+    await addTimes(test);
+    await storesTheTime((work) => ordinary(name, work));
+    if (name !== "Sequelize") await storesTheTime((work) => work(stack.databases.orders));
+    if (!isMysql) return;
+    const tooLate = (db) => outbox(db, { notBefore: new Date(2 ** 31 * 1000) }).start("order", 1);
+    await assert.rejects(ordinary(name, tooLate), /at most 2038/);
+  });
+
+  test("is not relayed early by the fake", async (test) => {
+    await addTimes(test);
+    const [fake, own] = [fakeFor(test), await stack.library.open("orders", "app")];
+    test.after(() => stack.library.close(own));
+    await outbox(auditors.orders, { notBefore: new Date(Date.now() + 7_200_000) }).start("order", "later");
+    await outbox(auditors.orders).start("order", "now");
+    for (const keys of [["order/now"], ["order/now", "order/later"]]) {
+      await fake.advance(3_600_000);
+      await fake.relay(own);
+      assert.deepEqual([...fake.started.keys()], keys);
+    }
+  });
+});
+
 if (isMysql) {
   for (const name of ["Prisma", "TypeORM", "Drizzle", "Knex", "Kysely"]) {
     test(`a row that is written to ${name} itself commits or is refused, also without autocommit`, async (test) => {

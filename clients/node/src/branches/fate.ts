@@ -12,7 +12,7 @@ const ENDED =
 export interface StandIn {
   claim(entry: Entry): void;
   hold(entry: Entry, branch?: Branch): void;
-  keepRow(at: string, part: string): Promise<void>;
+  keepRow(at: string, part: string, notBefore?: number): Promise<void>;
 }
 
 /** A cluster, or the fake. */

@@ -6,6 +6,7 @@
 import { promisify } from "node:util";
 import type { Method, Native } from "../branches/driver";
 import { scopes } from "../branches/scopes";
+import { Malformed } from "../common/errors";
 import { raw } from "./kysely";
 import { IS_HANDLE } from "./native";
 import { UNLIMITED } from "./prisma";
@@ -14,84 +15,133 @@ import { shapeOf } from "./shapes";
 // A flag in the status of MariaDB and MySQL.
 const AUTOCOMMIT = 2;
 const TABLE = "triumvir_outbox";
-const INSERT = `INSERT INTO ${TABLE} (at, part) VALUES`;
+// The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
+const [FIRST, LAST] = [1000, (2 ** 31 - 1) * 1000];
 const NO_AUTOCOMMIT = "autocommit is off, so nothing would commit this row: give `outbox` a transaction of Kysely";
 
-/** Returns nothing if `db` is of no library that the package knows. */
-export function insertRow(db: Native, at: string, part: string): PromiseLike<unknown> | undefined {
+/** A statement, as the texts around its values. */
+interface Insert {
+  texts: string[];
+  values: string[];
+}
+
+/** The value of a time, which does not depend on the time zone of the session or of the driver. */
+function timeText(millis: number, isMysql: boolean): string {
+  const time = new Date(Math.max(millis, FIRST));
+  if (!isMysql) return time.toISOString();
+  if (millis > LAST) throw new Malformed(`in MariaDB and MySQL, \`notBefore\` is at most ${new Date(LAST).toJSON()}`);
+  return (time.getTime() / 1000).toFixed(3);
+}
+
+function insertOf(at: string, part: string, notBefore: number | undefined, isMysql: boolean): Insert {
+  if (notBefore === undefined) {
+    return { texts: [`INSERT INTO ${TABLE} (at, part) VALUES (`, ", ", ")"], values: [at, part] };
+  }
+  // Some libraries declare the type of a parameter, and others convert its value to the type that the server infers.
+  const [before, after] = isMysql ? ["FROM_UNIXTIME(", ")"] : ["CAST(CAST(", " AS text) AS timestamptz)"];
+  return {
+    texts: [`INSERT INTO ${TABLE} (at, part, not_before) VALUES (`, ", ", `, ${before}`, `${after})`],
+    values: [at, part, timeText(notBefore, isMysql)],
+  };
+}
+
+/** The arguments for the tag of a template. */
+const tagged = ({ texts, values }: Insert) => [Object.assign([...texts], { raw: texts }), ...values];
+/** The arguments for a query whose placeholders are `?`, or `$1`, `$2` and so on. */
+const marked = ({ texts, values }: Insert): [string, string[]] => [texts.join("?"), values];
+const numbered = ({ texts, values }: Insert): [string, string[]] => [
+  texts.reduce((sql, text, place) => `${sql}$${place}${text}`),
+  values,
+];
+
+/** `notBefore` is in Unix milliseconds. Returns nothing if `db` is of no library that the package knows. */
+export function insertRow(db: Native, at: string, part: string, notBefore?: number): PromiseLike<unknown> | undefined {
   const has = (...methods: string[]) => methods.every((name) => typeof db?.[name] === "function");
-  const values = [at, part];
+  const row = (isMysql: boolean) => insertOf(at, part, notBefore, isMysql);
   // Prisma, whose models can have any other name.
   if (has("$executeRaw")) {
-    const insert = (own: Native) => own.$executeRaw`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
+    const isMysql = (db._activeProvider ?? "mysql") === "mysql";
+    const insert = (own: Native) => own.$executeRaw(...tagged(row(isMysql)));
     // A transaction has no `$extends`.
-    const isPool = has("$extends") && (db._activeProvider ?? "mysql") === "mysql";
+    const isPool = has("$extends") && isMysql;
     return isPool ? db.$transaction(insert, UNLIMITED) : insert(db);
   }
   // Prisma 8
   if (has("execute", "toSql") && db.raw?.sql) {
-    const insert = db.raw.sql`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
+    const insert = db.raw.sql(...tagged(row(false)));
     return db.execute(insert.affectedCount().build());
   }
   // postgres.js
-  if (has("call", "unsafe")) return db`INSERT INTO triumvir_outbox (at, part) VALUES (${at}, ${part})`;
+  if (has("call", "unsafe")) return db(...tagged(row(false)));
   // Knex
   if (has("call", "raw")) {
-    const isPool = /mysql|mariadb/.test(db.client?.dialect) && !db.isTransaction && !db.client[IS_HANDLE];
-    return isPool ? aloneInKnex(db, values) : db.raw(`${INSERT} (?, ?)`, values);
+    const isMysql = /mysql|mariadb/.test(db.client?.dialect);
+    const isPool = isMysql && !db.isTransaction && !db.client[IS_HANDLE];
+    return isPool ? aloneInKnex(db, row(true)) : db.raw(...marked(row(isMysql)));
   }
   // Kysely
   if (has("insertInto")) {
-    const insert = (own: Native) => own.insertInto(TABLE).values({ at, part }).execute();
+    const later = (builder: Native) => {
+      const isMysql = !db.getExecutor().adapter.supportsTransactionalDdl;
+      const time = builder.val(row(isMysql).values[2]);
+      const { cast, fn } = builder;
+      return { at, part, not_before: isMysql ? fn("FROM_UNIXTIME", [time]) : cast(cast(time, "text"), "timestamptz") };
+    };
+    const insert = (own: Native) => own.insertInto(TABLE).values(notBefore === undefined ? { at, part } : later).execute();
     return needsAutocommit(db) ? aloneInKysely(db, insert) : insert(db);
   }
   // TypeORM's manager, or its query runner.
   const manager = has("createQueryBuilder") ? db : has("startTransaction") && db.manager;
   if (manager) {
-    const insert = manager.createQueryBuilder().insert().into(TABLE, ["at", "part"]).values({ at, part });
     const own = manager.manager ?? manager;
     const source = own.dataSource ?? own.connection;
-    const isPool = /^(mysql|mariadb)$/.test(source?.options?.type) && !own.queryRunner;
+    const isMysql = /^(mysql|mariadb)$/.test(source?.options?.type);
+    const [, , time] = row(isMysql).values;
+    const fields = time ? { at, part, not_before: () => (isMysql ? "FROM_UNIXTIME(:time)" : ":time") } : { at, part };
+    const insert = manager.createQueryBuilder().insert().into(TABLE, Object.keys(fields)).values(fields);
+    if (time) insert.setParameter("time", time);
+    const isPool = isMysql && !own.queryRunner;
     return isPool ? aloneInTypeorm(source.createQueryRunner("master"), insert) : insert.execute();
   }
   // Sequelize's transaction
   if (has("afterCommit") && db.sequelize) {
-    return db.sequelize.query(`${INSERT} ($1, $2)`, { transaction: db, bind: values, type: "INSERT" });
+    const [sql, bind] = numbered(row(/mysql|mariadb/.test(db.sequelize.getDialect?.())));
+    return db.sequelize.query(sql, { transaction: db, bind, type: "INSERT" });
   }
   if (has("getQueryInterface")) throw new TypeError("`outbox` needs Sequelize's transaction, not the Sequelize itself");
   // Drizzle. Only its own module could make a `sql` template, so this is what it asks of one.
   if (has("execute", "insert", "selectDistinct")) {
     const below = shapeOf(db)?.core;
-    if (below?.getConnection) return insertAlone(below.promise(), values);
-    const toQuery = ({ escapeParam }: Native) => ({
-      sql: `${INSERT} (${escapeParam(0, at)}, ${escapeParam(1, part)})`,
-      params: values,
-    });
-    return db.execute({ getSQL: () => ({ toQuery, queryChunks: [INSERT] }) });
+    if (below?.getConnection) return insertAlone(below.promise(), row(true));
+    const toQuery = ({ escapeParam }: Native) => {
+      const [sql, params] = escapeParam(0, at) === "?" ? marked(row(true)) : numbered(row(false));
+      return { sql, params };
+    };
+    return db.execute({ getSQL: () => ({ toQuery, queryChunks: [row(false).texts[0]] }) });
   }
   const shape = shapeOf(db);
   if (!shape) return undefined;
-  if (shape.wire.kind === "postgres") return db.query(`${INSERT} ($1, $2)`, values);
+  if (shape.wire.kind === "postgres") return db.query(...numbered(row(false)));
   const promised = shape.core === db ? db.promise() : db;
-  return promised.getConnection ? insertAlone(promised, values) : promised.execute(`${INSERT} (?, ?)`, values);
+  return promised.getConnection ? insertAlone(promised, row(true)) : promised.execute(...marked(row(true)));
 }
 
-async function insertAlone(pool: Native, values: string[]): Promise<void> {
+async function insertAlone(pool: Native, insert: Insert): Promise<void> {
   const taken = await pool.getConnection();
   try {
-    const [{ serverStatus }] = await taken.execute(`${INSERT} (?, ?)`, values);
+    const [{ serverStatus }] = await taken.execute(...marked(insert));
     if (!(serverStatus & AUTOCOMMIT) && !taken.connection[IS_HANDLE]) await taken.commit();
   } finally {
     taken.release();
   }
 }
 
-async function aloneInKnex(knex: Native, values: string[]): Promise<void> {
+async function aloneInKnex(knex: Native, insert: Insert): Promise<void> {
   const taken = await knex.client.acquireConnection();
   try {
     // The application's `postProcessResponse` may change the result, but not what the connection answers here.
     const send = promisify(taken.query).bind(taken);
-    const { serverStatus } = await send(`${INSERT} (?, ?)`, values);
+    const { serverStatus } = await send(...marked(insert));
     if (!(serverStatus & AUTOCOMMIT) && !taken[IS_HANDLE]) await send("COMMIT");
   } finally {
     await knex.client.releaseConnection(taken);

@@ -42,7 +42,7 @@ export class Fake {
   readonly started = new Map<string, unknown>();
   /**
    * The rows of the outbox that the fake has delivered. One that `outbox` writes to a mock is delivered at once, or else
-   * when the transaction or the step around it commits.
+   * when the transaction or the step around it commits. With `notBefore`, it waits for `advance` to reach that time.
    */
   readonly relayed: OutboxRow[] = [];
   /** In place of the table of `once`: by `CONSUMER ID`, the id of the committed transaction. */
@@ -98,9 +98,10 @@ export class Fake {
   /**
    * Delivers the committed rows of the outbox in `database`, and deletes them. That is any object that a client could
    * register. It starts and signals sagas, and only records messages. It rejects at a row that it cannot deliver.
+   * A row with `notBefore` stays until `now` has reached that time.
    */
   relay(database: object): Promise<void> {
-    return drain(this.cluster, database, (at, part) => this.cluster.deliver(at, part));
+    return drain(this.cluster, database, this.cluster.sagas.now, (at, part) => this.cluster.deliver(at, part));
   }
 
   /** Removes the fake, and rolls back what a service has joined and nobody has committed. */
@@ -143,10 +144,12 @@ class FakeCluster extends Cluster implements StandIn {
     this.held.set(id, [...(this.held.get(id) ?? []), { entry, branch }]);
   }
 
-  async keepRow(at: string, part: string): Promise<void> {
+  async keepRow(at: string, part: string, notBefore = 0): Promise<void> {
+    const run = () => this.deliver(at, part);
+    const take = async () => (notBefore > this.sagas.now ? void this.sagas.alarms.push({ at: notBefore, run }) : run());
     const state = around() as State | undefined;
-    if (state) new Transaction(state).onCommit(() => this.deliver(at, part));
-    else await this.deliver(at, part);
+    if (state) new Transaction(state).onCommit(take);
+    else await take();
   }
 
   async deliver(at: string, part: string): Promise<void> {

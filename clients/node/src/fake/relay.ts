@@ -33,10 +33,11 @@ export async function deliver(cluster: Cluster, at: string, part: string): Promi
   return row;
 }
 
-/** Gives each committed row to `take`, and then deletes it. */
+/** Gives each committed row that is due at `now` to `take`, and then deletes it. */
 export async function drain(
   cluster: Cluster,
   database: object,
+  now: number,
   take: (at: string, part: string) => Promise<void>,
 ): Promise<void> {
   // As for a local step, which needs no participant either.
@@ -45,8 +46,16 @@ export async function drain(
   const row = "concat(id, ' ', at, ' ', part)";
   // In hex, the text does not depend on the library or on the session's encoding.
   const hex = (branch: Branch) => (isPostgres(branch) ? `encode(convert_to(${row}, 'UTF8'), 'hex')` : `HEX(${row})`);
+  // If the table has no column `not_before`, the inner query finds that of `absent`.
+  const due = (branch: Branch) => {
+    const [none, seconds] = isPostgres(branch)
+      ? ["CAST(NULL AS timestamptz)", "extract(epoch FROM not_before)"]
+      : ["NULL", "UNIX_TIMESTAMP(not_before)"];
+    const early = `SELECT 1 FROM triumvir_outbox same WHERE same.id = one.id AND ${seconds} * 1000 > ${now}`;
+    return `triumvir_outbox one, (SELECT ${none} AS not_before) absent WHERE NOT EXISTS (${early})`;
+  };
   for (;;) {
-    const found = await ask((branch) => `SELECT ${hex(branch)} FROM triumvir_outbox ORDER BY id LIMIT 1`);
+    const found = await ask((branch) => `SELECT ${hex(branch)} FROM ${due(branch)} ORDER BY id LIMIT 1`);
     if (!found) return;
     const [id, at, ...part] = Buffer.from(found, "hex").toString().split(" ");
     await take(at, part.join(" "));

@@ -31,6 +31,8 @@ export class FakeSagas implements World {
   private goal = 0;
   /** When the sagas were last settled, unless something has changed since. */
   private settled?: number;
+  /** What `advance` does at a later time: the delivery of the rows that a mock's outbox has got with `notBefore`. */
+  readonly alarms: { at: number; run: () => Promise<void> }[] = [];
 
   constructor(private readonly started: Map<string, unknown>) {}
 
@@ -117,13 +119,19 @@ export class FakeSagas implements World {
       // What follows a commit, such as the delivery of a mock's outbox, comes first.
       await setImmediate();
       const { now } = this;
+      const due = this.alarms.findIndex(({ at }) => at <= now);
+      if (due >= 0) {
+        await this.alarms.splice(due, 1)[0].run();
+        continue;
+      }
       this.settle();
       if ([...this.open].some((saga) => saga.attempt || saga.plans.running().some((plan) => saga.dueIn(plan)))) {
         await this.change();
         continue;
       }
       if (this.offset >= goal) return;
-      const next = [...this.open].reduce((first, saga) => Math.min(first, saga.timerAfter(now)), Infinity);
+      const alarm = this.alarms.reduce((first, { at }) => Math.min(first, at), Infinity);
+      const next = [...this.open].reduce((first, saga) => Math.min(first, saga.timerAfter(now)), alarm);
       this.offset = Math.max(this.offset, Math.min(goal, next - Date.now()));
       this.changed();
     }

@@ -20,6 +20,23 @@ describe("the outbox", () => {
     );
   });
 
+  test("of a mock delivers no row before its time", async (test) => {
+    const fake = fakeFor(test);
+    await outbox({}, { notBefore: new Date(Date.now() + 7_200_000) }).start("order", "later");
+    await outbox({}, { notBefore: new Date(0) }).start("order", "past");
+    await fake.advance(3_600_000);
+    assert.deepEqual([...fake.started.keys()], ["order/past"]);
+    await fake.advance(3_600_000);
+    assert.deepEqual([...fake.started.keys()], ["order/past", "order/later"]);
+  });
+
+  test("takes only a Date as its time", () => {
+    for (const options of [{ notBefore: 5 }, { notBefore: new Date(NaN) }, { at: new Date() }, new Date(), Date.now()]) {
+      assert.throws(() => outbox({}, options), /notBefore/);
+    }
+    assert.equal([{}, {}].map(outbox).length, 2);
+  });
+
   test("of a mock starts and signals a fake saga when its transaction commits", async (test) => {
     const [fake, own] = [fakeFor(test), newClient({ databases: { orders: {} } })];
     const order = own.saga("order").wait("paid");
