@@ -8,9 +8,13 @@ import dev.triumvir.xa.internal.cluster.Parts;
 import dev.triumvir.xa.internal.cluster.SagaCalls;
 import dev.triumvir.xa.internal.cluster.Traces;
 import dev.triumvir.xa.internal.support.Log;
+import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.time.Instant;
+import java.time.ZoneOffset;
+import java.time.temporal.ChronoUnit;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -34,6 +38,9 @@ import java.util.function.Supplier;
  */
 public final class Outbox {
     private static final int PART_BYTES_MAX = 2 << 20;
+    // The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
+    private static final Instant FIRST = Instant.ofEpochSecond(1);
+    private static final Instant LAST = Instant.ofEpochSecond(Integer.MAX_VALUE);
 
     /**
      * One row.
@@ -56,6 +63,30 @@ public final class Outbox {
                 statement.executeUpdate();
             }
         }
+
+        /** Inserts it with the earliest time of its delivery, and does not commit. See {@link Outbox#notBefore}. */
+        public void insert(Connection connection, Instant notBefore) throws SQLException {
+            String product = connection.getMetaData().getDatabaseProductName();
+            boolean isMySql = product.equals("MySQL") || product.equals("MariaDB");
+            if (isMySql && notBefore.isAfter(LAST)) {
+                throw new IllegalArgumentException("in MariaDB and MySQL, notBefore is at most " + LAST);
+            }
+            // Rounding up to the column's precision keeps the row from being early.
+            Instant time = notBefore.isBefore(FIRST) ? FIRST : notBefore.plusNanos(999).truncatedTo(ChronoUnit.MICROS);
+            String insert = "INSERT INTO triumvir_outbox (at, part, not_before) VALUES (?, ?, "
+                    + (isMySql ? "FROM_UNIXTIME(?))" : "?)");
+            try (PreparedStatement statement = connection.prepareStatement(insert)) {
+                statement.setString(1, at);
+                statement.setString(2, part);
+                if (isMySql) {
+                    BigDecimal fraction = BigDecimal.valueOf(time.getNano() / 1000, 6);
+                    statement.setBigDecimal(3, fraction.add(BigDecimal.valueOf(time.getEpochSecond())));
+                } else {
+                    statement.setObject(3, time.atOffset(ZoneOffset.UTC));
+                }
+                statement.executeUpdate();
+            }
+        }
     }
 
     /** Stores the rows. */
@@ -63,30 +94,61 @@ public final class Outbox {
     public interface Writer {
         /** Stores a row. The caller of the outbox gets an {@link OutboxException} for an {@code SQLException}. */
         void write(Row row) throws SQLException;
+
+        /**
+         * Stores a row of {@link Outbox#notBefore}. The default throws {@link UnsupportedOperationException}, because a
+         * row without its time would be delivered at once.
+         */
+        default void write(Row row, Instant notBefore) throws SQLException {
+            throw new UnsupportedOperationException(
+                    "this Outbox.Writer cannot store the time of notBefore: implement write(Row, Instant)");
+        }
     }
 
     private final Writer writer;
     private final Supplier<String> traceparent;
+    /** Null if the rows are due at once. */
+    private final Instant notBefore;
 
-    private Outbox(Writer writer, Supplier<String> traceparent) {
+    private Outbox(Writer writer, Supplier<String> traceparent, Instant notBefore) {
         this.writer = Objects.requireNonNull(writer, "writer");
         this.traceparent = Objects.requireNonNull(traceparent, "traceparent");
+        this.notBefore = notBefore;
     }
 
     /** The rows commit or roll back with the other statements of this connection. With autocommit, that is at once. */
     public static Outbox on(Connection connection) {
         Objects.requireNonNull(connection, "connection");
-        return to(row -> row.insert(connection));
+        return to(new Writer() {
+            @Override
+            public void write(Row row) throws SQLException {
+                row.insert(connection);
+            }
+
+            @Override
+            public void write(Row row, Instant time) throws SQLException {
+                row.insert(connection, time);
+            }
+        });
     }
 
     /** For a library that finds its connection itself. A unit test collects the rows with {@code to(list::add)}. */
     public static Outbox to(Writer writer) {
-        return new Outbox(writer, () -> null);
+        return new Outbox(writer, () -> null, null);
     }
 
     /** A copy whose messages have the header {@code traceparent}, unless this supplies null or they have their own. */
     public Outbox traced(Supplier<String> traceparent) {
-        return new Outbox(writer, traceparent);
+        return new Outbox(writer, traceparent, notBefore);
+    }
+
+    /**
+     * A copy whose rows are delivered no earlier than this time, and keep no order with other rows. The table needs the
+     * column {@code not_before}, which {@code triumvir outbox migration} adds. In MariaDB and MySQL, a write throws
+     * {@link IllegalArgumentException} for a time after 2038-01-19T03:14:07Z.
+     */
+    public Outbox notBefore(Instant time) {
+        return new Outbox(writer, traceparent, Objects.requireNonNull(time, "time"));
     }
 
     /** Publishes a message through the adapter of a broker, with the arguments of {@link Triumvir#publish}. */
@@ -133,8 +195,13 @@ public final class Outbox {
         checkText(part);
         byte[] json = Json.write(part);
         checkSize("the row for " + at, json.length, PART_BYTES_MAX);
+        Row row = new Row(at, new String(json, UTF_8));
         try {
-            writer.write(new Row(at, new String(json, UTF_8)));
+            if (notBefore == null) {
+                writer.write(row);
+            } else {
+                writer.write(row, notBefore);
+            }
         } catch (SQLException e) {
             throw new OutboxException("cannot insert into triumvir_outbox: " + Log.describe(e), e);
         }

@@ -13,6 +13,8 @@ import dev.triumvir.xa.SagaStatus.State;
 import java.io.IOException;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.Collections;
@@ -59,6 +61,42 @@ class OutboxTest extends SagaScenario {
                 .containsExactly(
                         publishing(Map.of("to", "alone", "base64", "/w==")),
                         publishing(Map.of("to", "orders", "data", TEXT, "headers", Map.of("kind", "book"))));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "mysql"})
+    void aRowKeepsItsTimeInAnyTimeZone(String kind) throws Exception {
+        create(kind);
+        boolean isPostgres = kind.equals("postgres");
+        String type = isPostgres ? "timestamptz" : "timestamp(6) null";
+        server.execute(database, "alter table triumvir_outbox add column not_before " + type);
+        try (Connection connection = server.connect(database);
+                Statement statement = connection.createStatement()) {
+            statement.execute(isPostgres ? "set time zone 'Asia/Tokyo'" : "set time_zone = '+09:00'");
+            Outbox outbox = Outbox.on(connection);
+            Outbox later = outbox.notBefore(Instant.ofEpochSecond(2_000_000_000, 1)).traced(() -> null);
+            later.publish("events", "orders", 1);
+            later.start("order", "1", null);
+            later.signal("order", "1", "paid", 1);
+            outbox.notBefore(Instant.MIN).start("order", "2", null);
+            outbox.start("order", "3", null);
+            if (!isPostgres) {
+                assertThatIllegalArgumentException()
+                        .isThrownBy(() -> outbox.notBefore(Instant.ofEpochSecond(1L << 31)).start("order", "4", null))
+                        .withMessageContaining("2038");
+            }
+        }
+        String seconds = isPostgres ? "extract(epoch from not_before)" : "unix_timestamp(not_before)";
+        String query = "select cast(coalesce(" + seconds + ", 0) as decimal(20, 6)) from triumvir_outbox order by id";
+        assertThat(server.query(database, query))
+                .containsExactly("2000000000.000001", "2000000000.000001", "2000000000.000001", "1.000000", "0.000000");
+    }
+
+    @Test
+    void aWriterThatKnowsNoTimeDoesNotDropIt() {
+        assertThatThrownBy(() -> Outbox.to(rows::add).notBefore(Instant.EPOCH).start("order", "1", null))
+                .isInstanceOf(UnsupportedOperationException.class);
+        assertThat(rows).isEmpty();
     }
 
     @ParameterizedTest
