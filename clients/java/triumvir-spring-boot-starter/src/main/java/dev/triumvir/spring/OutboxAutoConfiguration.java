@@ -4,6 +4,7 @@ import dev.triumvir.spring.internal.observe.TraceParent;
 import dev.triumvir.spring.internal.outbox.LocalTransactions;
 import dev.triumvir.xa.Outbox;
 import io.micrometer.tracing.Tracer;
+import java.time.Instant;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.ObjectProvider;
@@ -15,7 +16,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.util.function.SingletonSupplier;
 
-/** Provides the {@link Outbox} of the main data source, also if {@code spring.jta.enabled} is false. */
+/** Provides the {@link Outbox} of the main data source, with or without JTA. */
 @AutoConfiguration
 @ConditionalOnClass(JdbcTemplate.class)
 public final class OutboxAutoConfiguration {
@@ -23,6 +24,18 @@ public final class OutboxAutoConfiguration {
 
     /** A bean that is itself a supplier would be taken for a function of Spring Cloud. */
     record Traced(Supplier<String> parent) {}
+
+    private record LazyWriter(Supplier<OutboxWriter> writer) implements Outbox.Writer {
+        @Override
+        public void write(Outbox.Row row) {
+            writer.get().write(row);
+        }
+
+        @Override
+        public void write(Outbox.Row row, Instant notBefore) {
+            writer.get().write(row, notBefore);
+        }
+    }
 
     @Bean
     static LocalTransactions triumvirLocalTransactions() {
@@ -34,7 +47,7 @@ public final class OutboxAutoConfiguration {
     @ConditionalOnMissingBean
     Outbox triumvirOutbox(ObjectProvider<DataSource> source, ObjectProvider<Traced> traced) {
         Supplier<OutboxWriter> writer = SingletonSupplier.of(() -> new OutboxWriter(source.getObject()));
-        Outbox outbox = Outbox.to(row -> writer.get().write(row));
+        Outbox outbox = Outbox.to(new LazyWriter(writer));
         Traced tracing = traced.getIfAvailable();
         return tracing == null ? outbox : outbox.traced(tracing.parent());
     }

@@ -11,6 +11,7 @@ import dev.triumvir.xa.internal.support.Log;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Objects;
 import javax.sql.DataSource;
@@ -31,6 +32,11 @@ public final class OutboxWriter implements Outbox.Writer {
             && isPresent("jakarta.persistence.EntityManager");
     private static final Duration STANDBY_PATIENCE = Duration.ofSeconds(10);
 
+    /** A row, with its time if it has one. */
+    private interface Insert {
+        void insert(Connection connection) throws SQLException;
+    }
+
     private final DataSource source;
     private final Standby standby = new Standby();
 
@@ -48,6 +54,16 @@ public final class OutboxWriter implements Outbox.Writer {
      */
     @Override
     public void write(Outbox.Row row) {
+        store(row::insert);
+    }
+
+    /** Does the same for a row with the earliest time of its delivery. */
+    @Override
+    public void write(Outbox.Row row, Instant notBefore) {
+        store(connection -> row.insert(connection, notBefore));
+    }
+
+    private void store(Insert row) {
         boolean isInTransaction = TransactionSynchronizationManager.isActualTransactionActive();
         if (isInTransaction && HAS_JPA) {
             Jpa.flush();
@@ -59,7 +75,7 @@ public final class OutboxWriter implements Outbox.Writer {
         new JdbcTemplate(source).execute(insert);
     }
 
-    private void insert(Outbox.Row row, Connection connection, boolean isInTransaction) throws SQLException {
+    private void insert(Insert row, Connection connection, boolean isInTransaction) throws SQLException {
         // JTA may be used without Spring.
         if (DataSourcePool.isBehind(source) && Guard.isInTransaction()) {
             row.insert(connection);
@@ -85,7 +101,7 @@ public final class OutboxWriter implements Outbox.Writer {
     }
 
     /** The connection of a read-only transaction stays so until the callbacks have run. */
-    private void insertAfterEnd(Outbox.Row row, Connection connection) throws SQLException {
+    private void insertAfterEnd(Insert row, Connection connection) throws SQLException {
         if (!connection.isReadOnly()) {
             insertAlone(row, connection);
             return;
@@ -104,7 +120,7 @@ public final class OutboxWriter implements Outbox.Writer {
     }
 
     /** A pool whose connections do not commit by themselves would drop the row. */
-    private void insertAlone(Outbox.Row row, Connection connection) throws SQLException {
+    private void insertAlone(Insert row, Connection connection) throws SQLException {
         Receipt receipt = standby.receipt(connection);
         row.insert(connection);
         commit(connection);

@@ -35,7 +35,7 @@ class LayersTest {
     void onlyTheAutoConfigurationKnowsTheReplacementOfFields() {
         ArchRuleDefinition.noClasses()
                 .that().resideOutsideOfPackage("..replacement")
-                .and().doNotBelongToAnyOf(TriumvirAutoConfiguration.class)
+                .and().doNotBelongToAnyOf(JtaConfiguration.class)
                 .should().dependOnClassesThat().resideInAPackage("..replacement")
                 .check(CLASSES);
     }

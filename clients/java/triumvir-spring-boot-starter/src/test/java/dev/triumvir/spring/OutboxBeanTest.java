@@ -12,6 +12,7 @@ import io.micrometer.tracing.Tracer;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.SQLException;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -47,7 +48,7 @@ class OutboxBeanTest {
     /** Each row has the orders that its transaction had written before. */
     private static final String TABLE = """
             create function written() returns int[] language sql as 'select array_agg(id) from orders';
-            create table triumvir_outbox (at text, part text, written int[] default written())""";
+            create table triumvir_outbox (at text, part text, written int[] default written(), not_before timestamptz)""";
 
     private final String at = "events" + Servers.nextNumber();
 
@@ -91,8 +92,6 @@ class OutboxBeanTest {
 
     @Test
     void withJdbcItNeedsNeitherJtaNorACluster() throws Exception {
-        assertThatThrownBy(() -> Shop.builder().unset("triumvir").run().close())
-                .hasMessageContaining("set spring.jta.enabled to false");
         try (ConfigurableApplicationContext context = onlyOutbox().run();
                 HikariDataSource other = new HikariDataSource()) {
             DataSource source = context.getBean(DataSource.class);
@@ -113,6 +112,16 @@ class OutboxBeanTest {
                 Outbox.to(new OutboxWriter(other)).start("order", "1", null);
             });
         }
+    }
+
+    @Test
+    void aRowWithATimeFollowsItsTransaction() throws Exception {
+        try (ConfigurableApplicationContext context = onlyOutbox().run()) {
+            Outbox later = context.getBean(Outbox.class).notBefore(Instant.parse("2035-01-02T03:04:05Z"));
+            rollBack(context, () -> later.publish(at, "orders", "rolled back"));
+            context.getBean(Shop.Transactions.class).required(() -> later.publish(at, "orders", "committed"));
+        }
+        assertThat(parts("not_before = '2035-01-02T03:04:05Z'")).singleElement().asString().contains("committed");
     }
 
     @Test
@@ -311,7 +320,7 @@ class OutboxBeanTest {
     }
 
     private static Shop.Builder onlyOutbox() {
-        return Shop.builder().unset("triumvir").unset("spring.application").set("spring.jta.enabled", false);
+        return Shop.builder().unset("triumvir").unset("spring.application");
     }
 
     private static Shop.Builder withoutAutoCommit() {

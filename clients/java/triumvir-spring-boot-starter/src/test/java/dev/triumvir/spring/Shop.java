@@ -13,6 +13,7 @@ import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.io.DefaultResourceLoader;
@@ -97,6 +98,7 @@ final class Shop implements AutoCloseable {
         private final List<Class<?>> sources = new ArrayList<>(List.of(Application.class));
         private final List<Library> unused = new ArrayList<>(List.of(Library.values()));
         private ClassLoader loader = Shop.class.getClassLoader();
+        private ApplicationContextInitializer<ConfigurableApplicationContext> initializer = context -> {};
 
         Builder set(String name, Object value) {
             settings.put(name, value.toString());
@@ -123,12 +125,18 @@ final class Shop implements AutoCloseable {
             return this;
         }
 
+        Builder initializer(ApplicationContextInitializer<ConfigurableApplicationContext> first) {
+            initializer = first;
+            return this;
+        }
+
         ConfigurableApplicationContext run() {
             assertThat(SpringBootVersion.getVersion()).startsWith(System.getProperty("boot.major", "4"));
             set("spring.autoconfigure.exclude", String.join(",", unused.stream().map(it -> it.classes).toList()));
             return new SpringApplicationBuilder(sources.toArray(Class<?>[]::new))
                     .resourceLoader(new DefaultResourceLoader(loader))
                     .properties(settings)
+                    .initializers(initializer)
                     .run();
         }
 

@@ -29,6 +29,10 @@ import org.springframework.util.StringUtils;
 public final class Settings {
     private static final Log LOG = LogFactory.getLog(Settings.class);
     private static final String TOKEN_FILE = "triumvir.token-file";
+    private static final String SET_REPLICAS =
+            "Set it to the HTTP addresses of all replicas. Those of `triumvir dev` are "
+                    + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503. If the application needs no distributed "
+                    + "transactions and only writes to the outbox, set spring.jta.enabled to false.";
 
     private Settings() {}
 
@@ -41,11 +45,7 @@ public final class Settings {
         TriumvirProperties properties =
                 withoutValues(() -> binder.bindOrCreate("triumvir", Bindable.of(TriumvirProperties.class), strict));
         if (properties.replicas().isEmpty()) {
-            throw new SetupException(
-                    "triumvir.replicas is not set.",
-                    "Set it to the HTTP addresses of all replicas. Those of `triumvir dev` are "
-                            + "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503. An application that only writes to "
-                            + "the outbox needs none: set spring.jta.enabled to false.");
+            throw new SetupException("triumvir.replicas is not set.", SET_REPLICAS);
         }
         warnIfOverridden(environment, "triumvir.tls", "TRIUMVIR_TLS", properties.tls());
         if (StringUtils.hasText(properties.tokenFile())) {
@@ -66,6 +66,11 @@ public final class Settings {
             }
         });
         return properties;
+    }
+
+    /** The error for an application without a cluster. The sign says what shows that it needs one. */
+    public static SetupException noReplicas(String sign) {
+        return new SetupException("triumvir.replicas is not set, but " + sign + ".", SET_REPLICAS);
     }
 
     /** An empty environment variable is unset, although Spring would let it hide the setting. */
