@@ -28,6 +28,8 @@ pub mod password;
 mod rounds;
 mod service;
 mod sql;
+#[doc(hidden)]
+pub mod text;
 mod unresolved;
 #[doc(hidden)]
 pub mod unwind;

@@ -84,7 +84,7 @@ pub(crate) enum Command {
     /// Start, show and repair sagas
     #[command(subcommand)]
     Saga(command::saga::SagaCommand),
-    /// Create the table of an outbox, show its backlog, and retry or drop its bad rows
+    /// Create the table of an outbox, show its backlog, and retry or drop undelivered messages
     #[command(after_help = command::outbox::HELP)]
     Outbox(command::outbox::Args),
     /// Show in the browser what waits, what fails, and what to do

@@ -50,6 +50,9 @@ impl MariadbAdapter {
 
     /// The inner error says which condition does not hold.
     async fn try_offer(&self, lock: i64) -> Result<Result<(), String>, DatabaseError> {
+        if let Some(why) = &self.frame.session()?.facts.hindrance {
+            return Ok(Err(why.clone()));
+        }
         // Only MariaDB reads the comment.
         let query = format!("SELECT COALESCE(/*M! {MARIADB_IS_DURABLE}, */ NULL)");
         match self.ask::<Option<bool>>(&query).await?.pop().flatten() {

@@ -398,6 +398,10 @@ impl Resource for Mariadb {
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
+        let session = self.adapter.frame.session().ok();
+        if let Some(why) = session.and_then(|session| session.facts.hindrance.clone()) {
+            return Err(Refusal::new("outbox-only", why));
+        }
         let statements = parse(&work)?;
         let _voting = self.adapter.frame.voting(branch.txn);
         let Some(statements) = statements else {

@@ -169,7 +169,7 @@ impl BrokerError {
 ///
 /// The file cannot be read. It may be written again later, so this counts as a lost connection.
 pub fn read_user(file: &Path) -> Result<String, BrokerError> {
-    let text = std::fs::read_to_string(file);
+    let text = triumvir_adapter::text::read_text(file);
     let text = text.map_err(|error| BrokerError::Lost(format!("{}: {error}", file.display())))?;
     Ok(text.trim().to_owned())
 }

@@ -44,12 +44,17 @@ impl Outage {
 }
 
 impl<B: Broker> Shared<B> {
-    pub(crate) fn findings(&self) -> Vec<Finding> {
+    /// Why the broker takes no messages.
+    pub(crate) fn outage_cause(&self) -> Option<String> {
         let blocked = match &*self.link.borrow() {
             Link::Up(connection) => connection.blocked(),
             Link::Starting | Link::Down(_) => None,
         };
-        let down = blocked.or_else(|| self.outage.cause()).map(with_remedy);
+        blocked.or_else(|| self.outage.cause()).map(with_remedy)
+    }
+
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let down = self.outage_cause();
         let (name, stuck) = (&self.participant, self.refused.first());
         let stuck = stuck.or_else(|| self.inherited.for_operator());
         let stuck = stuck.map(|waits_for| format!("messages wait for {waits_for}"));
@@ -60,6 +65,17 @@ impl<B: Broker> Shared<B> {
         }
         findings.extend(down.as_deref().map(broker_down));
         findings.extend(stuck.map(|cause| messages_stuck(name, &cause)));
+        if let Link::Up(connection) = &*self.link.borrow() {
+            findings.extend(connection.caution(&self.routes.patterns()).map(|cause| {
+                let summary = "the broker can lose messages that it has confirmed";
+                Finding::warning(
+                    "broker-warning",
+                    summary,
+                    &cause,
+                    "correct that setting of the broker",
+                )
+            }));
+        }
         findings
     }
 }
@@ -91,7 +107,8 @@ fn messages_stuck(name: &str, cause: &str) -> Finding {
         cause,
         &format!(
             "if a destination refuses them, repair it or make room there, and they follow by themselves. \
-             `triumvir participant orphans {name}` lists them, and `triumvir participant settle` ends each"
+             `triumvir outbox list {name} --state all` shows them, and `triumvir outbox drop` gives them up. For a batch in \
+             doubt, see `triumvir participant orphans {name}`"
         ),
     )
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use redb::{ReadableTable, TableDefinition, TableHandle as _};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use triumvir_adapter::outbox::ALONE;
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
 use triumvir_wire::released::says_batch;
@@ -37,7 +38,8 @@ const LAST: &str = "last";
 #[must_use]
 pub fn survives(table: &str) -> bool {
     let messages = [CONTENT.name(), MERGED.name(), OUTBOX.name(), BATCH.name()];
-    messages.contains(&table) || [MARKS.name(), ROUTES.name(), LIMITS.name()].contains(&table)
+    let others = [MARKS.name(), ROUTES.name(), LIMITS.name(), ALONE];
+    messages.contains(&table) || others.contains(&table)
 }
 
 /// Maximum size of the messages that are on their way at the same time.
@@ -71,14 +73,19 @@ pub(crate) struct LastBatch {
     pub(crate) place: String,
     /// The first and the last number of each run of members in the outbox. Empty when the batch is no longer in doubt.
     runs: Vec<(u64, u64)>,
+    /// The receipt of the last batch with messages that the broker has confirmed. 0 if none is known.
+    #[serde(default)]
+    pub(crate) confirmed: u64,
 }
 
 impl LastBatch {
-    pub(crate) fn new(receipt: u64, place: String, members: &[Waiting]) -> Self {
+    /// The batch that follows this one.
+    pub(crate) fn next(&self, receipt: u64, place: String, members: &[Waiting]) -> Self {
         let runs = members.chunk_by(|one, next| one.number + 1 == next.number);
         Self {
             receipt,
             place,
+            confirmed: self.confirmed,
             runs: runs
                 .map(|run| (run[0].number, run[run.len() - 1].number))
                 .collect(),
@@ -92,7 +99,7 @@ impl LastBatch {
 
     /// The same batch, no longer in doubt.
     pub(crate) fn closed(&self) -> Self {
-        Self::new(self.receipt, self.place.clone(), &[])
+        self.next(self.receipt, self.place.clone(), &[])
     }
 }
 
@@ -360,6 +367,12 @@ impl Journal {
             }
         }
         Ok(waiting)
+    }
+
+    /// The message with this number. `None` if it has left the outbox.
+    pub(crate) fn message(&self, number: u64) -> Result<Option<Waiting>, StorageError> {
+        let found = self.waiting(number, 1)?.pop();
+        Ok(found.filter(|one| one.number == number))
     }
 
     /// The messages of one transaction in the outbox.

@@ -20,22 +20,32 @@
 //! the [`Resource`](triumvir_participant::Resource) for the participant's runtime. docs/internals/adapters.md
 //! shows all steps.
 
+mod backlog;
 mod broker;
+mod deliveries;
 mod findings;
 mod inherited;
 mod journal;
+mod marks;
+mod operators;
 mod part;
 mod publisher;
+#[doc(hidden)]
+pub mod queue;
 pub mod records;
 mod refused;
 mod resource;
 mod routes;
+#[doc(hidden)]
+pub mod selection;
 mod shared;
 mod silence;
 mod usage;
 
 pub use broker::{Broker, BrokerError, Connection, Mark, Message, Route, read_user};
 pub use journal::survives;
+#[doc(hidden)]
+pub use marks::Marks;
 pub use resource::{Messages, StartError};
 pub use shared::MessagesConfig;
 #[doc(hidden)]

@@ -27,8 +27,22 @@ struct State {
     culprits: BTreeSet<u64>,
     /// Those of them that came in the batch of an outbox.
     merged: BTreeSet<u64>,
+    /// How often each message has failed, and the last answer. That begins before the message counts as waiting.
+    failures: BTreeMap<u64, (u32, Arc<str>)>,
+    /// Those whose retries have ended.
+    given_up: BTreeSet<u64>,
+    /// Those that an operator has retried since the publisher has last asked.
+    retried: Vec<u64>,
     /// When the log has named them, and how many there were.
     logged: Option<(Instant, usize)>,
+}
+
+/// How operators see a message.
+#[derive(Debug)]
+pub(crate) struct Standing {
+    pub(crate) state: &'static str,
+    pub(crate) attempts: u32,
+    pub(crate) answer: String,
 }
 
 impl State {
@@ -59,6 +73,50 @@ impl Refused {
         state.merged.extend(one.is_merged().then_some(one.number));
     }
 
+    pub(crate) fn count_failure(&self, number: u64, answer: &str) {
+        let mut state = self.lock();
+        let attempts = state.failures.get(&number).map_or(0, |(count, _)| *count);
+        state.failures.insert(number, (attempts + 1, answer.into()));
+    }
+
+    pub(crate) fn give_up(&self, one: &Waiting, answer: &str) {
+        let waits_for = format!(
+            "an operator: the retries to {} have ended: {answer}",
+            one.message.to
+        );
+        self.add(one, waits_for.into());
+        self.lock().given_up.insert(one.number);
+    }
+
+    pub(crate) fn standing(&self, number: u64) -> Standing {
+        let state = self.lock();
+        let failure = state.failures.get(&number);
+        let waits_for = state.waiting.get(&number).map(|(_, waits_for)| waits_for);
+        let answer = failure.map(|(_, answer)| answer).or(waits_for);
+        Standing {
+            state: match answer {
+                _ if state.given_up.contains(&number) => "bad",
+                Some(_) => "waiting",
+                None => "ready",
+            },
+            attempts: failure.map_or(0, |(count, _)| *count),
+            answer: answer.map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+
+    /// An operator wants these messages to be sent now.
+    pub(crate) fn retry(&self, numbers: Vec<u64>) {
+        let mut state = self.lock();
+        for number in &numbers {
+            state.given_up.remove(number);
+        }
+        state.retried.extend(numbers);
+    }
+
+    pub(crate) fn take_retried(&self) -> Vec<u64> {
+        std::mem::take(&mut self.lock().retried)
+    }
+
     /// Notes that `one` itself is the cause, or no longer.
     pub(crate) fn blame(&self, one: &Waiting, is_culprit: bool) {
         let culprits = &mut self.lock().culprits;
@@ -80,6 +138,8 @@ impl Refused {
             state.waiting.remove(&one.number);
             state.culprits.remove(&one.number);
             state.merged.remove(&one.number);
+            state.failures.remove(&one.number);
+            state.given_up.remove(&one.number);
         }
     }
 

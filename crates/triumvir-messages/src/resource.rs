@@ -2,34 +2,39 @@
 //! outbox.
 
 use std::cmp::Reverse;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
 use tokio::sync::{self, Notify, watch};
 use tokio::task::JoinSet;
-use triumvir_adapter::Cluster;
+use triumvir_adapter::outbox::{BROKER, OTHERS};
 use triumvir_participant::{
     BranchId, Config, DataFolder, Decision, Finding, Lease, ParticipantKind, Payload, Prepared,
     Recovered, Refusal, Registered, Resource, ResourceError, StorageError, TxnId, Unfinished,
     Write,
 };
 use triumvir_wire::document::prepared::is_plain;
+use triumvir_wire::limits::RESPONSE_BYTES_MAX;
+use triumvir_wire::released::says_batch;
+use triumvir_wire::v1::deliveries_server::{Deliveries, DeliveriesServer};
+use triumvir_wire::v1::outbox_server::{Outbox, OutboxServer};
 
+use crate::backlog::Backlog;
+use crate::deliveries::Sender;
 use crate::findings::Outage;
 use crate::inherited::{self, Inherited};
 use crate::journal::{Journal, Waiting};
-use crate::records::{Broker, Owner};
+use crate::operators::Operators;
+use crate::records::{Broker, Connection as _, Owner, Record};
 use crate::refused::Refused;
 use crate::routes::{NO_DESTINATION, Routes};
-use crate::shared::{Link, Shared};
+use crate::shared::{BoxError, Link, Shared};
 use crate::usage::{Size, Usage};
-use crate::{MessagesConfig, part, publisher};
+use crate::{Marks, MessagesConfig, part, publisher};
 
 /// Of so many messages in the outbox an operator sees what they wait for.
 const LISTED_MAX: usize = 1000;
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A message broker that takes part in transactions.
 #[derive(Debug)]
@@ -37,10 +42,6 @@ pub struct Messages<B: Broker> {
     shared: Arc<Shared<B>>,
     /// They end together with this value.
     tasks: Mutex<JoinSet<()>>,
-    /// Set if the journal is in a database.
-    copy: Option<Config>,
-    /// Set if there are [inherited] messages.
-    cluster: OnceLock<Cluster>,
 }
 
 /// Why the adapter cannot start. It has not connected yet.
@@ -82,8 +83,14 @@ impl<B: Broker> Messages<B> {
         metrics::gauge!("triumvir_messages_broker_up").set(0.0);
         metrics::gauge!("triumvir_messages_refused").set(0.0);
         metrics::counter!("triumvir_messages_published_total").increment(0);
+        let marks = (folder.journal().has_tables()).then(|| Marks::load(folder.database()));
         let shared = Shared {
             broker,
+            settings: participant.clone(),
+            cluster: OnceLock::new(),
+            marks: marks.transpose()?,
+            is_drained: AtomicBool::new(false),
+            backlog: Backlog::default(),
             usage: Usage::new(config.outbox_bytes_max, waiting, bytes),
             config,
             participant: name.clone(),
@@ -102,20 +109,35 @@ impl<B: Broker> Messages<B> {
         Ok(Self {
             shared: Arc::new(shared),
             tasks: Mutex::default(),
-            copy: folder.journal().has_tables().then(|| participant.clone()),
-            cluster: OnceLock::new(),
         })
     }
 
+    /// The services for operators and for the relays of outboxes. Pass them to
+    /// [`Builder::serve`](triumvir_participant::Builder::serve).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn services(
+        &self,
+    ) -> (
+        OutboxServer<impl Outbox + use<B>>,
+        DeliveriesServer<impl Deliveries + use<B>>,
+    ) {
+        let deliveries = DeliveriesServer::new(Sender(self.shared.clone()));
+        (
+            OutboxServer::new(Operators(self.shared.clone())),
+            deliveries.max_decoding_message_size(RESPONSE_BYTES_MAX),
+        )
+    }
+
     /// Finds the undecided messages that belong to none of the `live` branches.
-    fn find_inherited(&self, config: &Config, live: &[Recovered]) -> Result<(), BoxError> {
+    fn find_inherited(&self, live: &[Recovered]) -> Result<(), BoxError> {
         let shared = &self.shared;
         let mut txns = shared.journal.undecided()?;
         for Recovered { branch, .. } in live {
             txns.remove(&branch.txn);
         }
         if !txns.is_empty() {
-            let _ = self.cluster.set(Cluster::of::<BoxError>(config)?);
+            shared.cluster()?;
         }
         for txn in txns {
             shared.usage.recover(txn, shared.journal.size(txn)?);
@@ -149,6 +171,7 @@ impl<B: Broker> Shared<B> {
         messages.sort_by_cached_key(|message| (message.to.clone(), Reverse(message.bytes())));
         let destinations: Vec<_> = messages.chunk_by(|one, next| one.to == next.to).collect();
         for messages in destinations {
+            self.check_share(&messages[0])?;
             match self.check_route(messages).await {
                 Err(refusal) if refusal.code == NO_DESTINATION && texts.len() > 1 => {
                     let named = self.first_refused(txn, &texts, &messages[0].to).await;
@@ -163,6 +186,27 @@ impl<B: Broker> Shared<B> {
             size,
             is_batch,
         ))
+    }
+
+    /// A receiver may use only as much room as is still free. So one that is down always leaves room for the others.
+    fn check_share(&self, Record { to, .. }: &Record) -> Result<(), Refusal> {
+        let is_shared = matches!(&*self.link.borrow(), Link::Up(one) if one.receivers() > 1);
+        let free = (self.config.outbox_bytes_max).saturating_sub(self.usage.current().1);
+        match self.backlog.bytes(to) {
+            bytes if is_shared && bytes > free => {
+                let detail = format!(
+                    "the messages that wait for {to} occupy {bytes} bytes, and the other {free} are kept for other receivers"
+                );
+                Err(Refusal::new("outbox-full", detail).retryable())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn mark(&self, key: &'static str) {
+        if let (Some(marks), Some(writes)) = (&self.marks, self.writes.get()) {
+            marks.set(key, true, writes).await;
+        }
     }
 
     /// Names the first message that `to` refuses. Otherwise the relay of an outbox would need many aborts to find it.
@@ -212,10 +256,21 @@ impl<B: Broker> Resource for Messages<B> {
             };
             tasks.spawn(publisher::run(self.shared.clone(), owner));
             tasks.spawn(publisher::measure(self.shared.clone()));
-            if let Some(cluster) = self.cluster.get() {
+            let shared = self.shared.clone();
+            tasks.spawn(async move { shared.mark(BROKER).await });
+            if let Some(cluster) = self
+                .shared
+                .cluster
+                .get()
+                .filter(|_| !self.shared.inherited.is_empty())
+            {
                 tasks.spawn(inherited::end_all(self.shared.clone(), cluster.clone()));
             }
         }
+    }
+
+    fn drained(&self, drained: bool) {
+        self.shared.is_drained.store(drained, Ordering::Relaxed);
     }
 
     fn findings(&self) -> Vec<Finding> {
@@ -262,9 +317,8 @@ impl<B: Broker> Resource for Messages<B> {
     }
 
     async fn recover(&self, live: Vec<Recovered>) -> Result<Option<Write>, ResourceError> {
-        if let Some(config) = &self.copy {
-            self.find_inherited(config, &live)
-                .map_err(ResourceError::new)?;
+        if self.shared.marks.is_some() {
+            self.find_inherited(&live).map_err(ResourceError::new)?;
         }
         for Recovered { branch, .. } in live {
             let size = self.shared.journal.size(branch.txn);
@@ -280,6 +334,9 @@ impl<B: Broker> Resource for Messages<B> {
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
         let (texts, size, is_batch) = self.shared.check(branch.txn, &work).await?;
+        if !is_batch && !says_batch(branch.txn) {
+            self.shared.mark(OTHERS).await;
+        }
         self.shared.usage.reserve(branch.txn, size)?;
         Ok(Prepared::Yes {
             results: Payload::from([]),

@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, watch};
-use triumvir_participant::{Lease, Writes};
+use triumvir_adapter::Cluster;
+use triumvir_participant::{Config, Lease, Writes};
 
-use crate::BrokerError;
+use crate::backlog::Backlog;
 use crate::findings::Outage;
 use crate::inherited::Inherited;
 use crate::journal::Journal;
@@ -15,6 +16,9 @@ use crate::records::Broker;
 use crate::refused::Refused;
 use crate::routes::Routes;
 use crate::usage::Usage;
+use crate::{BrokerError, Marks};
+
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The settings that all adapters of message brokers share.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,6 +65,12 @@ pub(crate) struct Shared<B: Broker> {
     pub(crate) broker: B,
     pub(crate) config: MessagesConfig,
     pub(crate) participant: String,
+    pub(crate) settings: Config,
+    pub(crate) cluster: OnceLock<Cluster>,
+    /// Set if the journal is in a database.
+    pub(crate) marks: Option<Marks>,
+    pub(crate) is_drained: AtomicBool,
+    pub(crate) backlog: Backlog,
     pub(crate) journal: Journal,
     pub(crate) lease: Lease,
     pub(crate) usage: Usage,
@@ -80,6 +90,15 @@ pub(crate) struct Shared<B: Broker> {
 }
 
 impl<B: Broker> Shared<B> {
+    /// Most adapters never ask the cluster, so its client is made when it is first needed.
+    pub(crate) fn cluster(&self) -> Result<&Cluster, BoxError> {
+        if let Some(cluster) = self.cluster.get() {
+            return Ok(cluster);
+        }
+        let cluster = Cluster::of::<BoxError>(&self.settings)?;
+        Ok(self.cluster.get_or_init(|| cluster))
+    }
+
     /// The current connection. Waits for the first attempt.
     pub(crate) async fn connection(&self) -> Result<Arc<B::Connection>, BrokerError> {
         let mut link = self.link.subscribe();

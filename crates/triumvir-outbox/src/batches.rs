@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::{ReadableTable as _, TableDefinition, TableHandle as _};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+use triumvir_adapter::outbox::{ALONE, CLAIMS};
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
 
@@ -17,7 +18,7 @@ const BATCHES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("outbox_b
 /// Whether `table` stays when a journal is given up. Without batches and claims, rows would be delivered again.
 #[must_use]
 pub fn survives(table: &str) -> bool {
-    [BATCHES.name(), triumvir_adapter::outbox::CLAIMS].contains(&table)
+    [BATCHES.name(), CLAIMS, ALONE].contains(&table)
 }
 
 /// Rows that one transaction delivers.

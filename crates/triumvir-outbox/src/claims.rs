@@ -77,7 +77,8 @@ impl<T: Table> Shared<T> {
     /// The other cluster delivers these rows in its own database, so an operator must decide.
     async fn mark_copied(&self, at: &str) -> Answer<()> {
         let cause = "it may have been copied from the database of another cluster";
-        for state in [State::Ready, State::Waiting] {
+        let later = self.table.is_extended().await?.then_some(State::Later);
+        for state in [State::Ready, State::Waiting].into_iter().chain(later) {
             let mut range = Range::all(at, state);
             loop {
                 let rows = self.table.list(range, PAGE, 0).await?;

@@ -6,6 +6,8 @@
 //! | [`table`], [`sql`] | what the relay needs from `triumvir_outbox`, and the statements for that |
 //! | `part` | reads what a row says |
 //! | `relay` | one task for each destination, which commits batches of rows |
+//! | `courier` | sends the rows for webhooks, which stay in the table until they are confirmed |
+//! | `notes` | what the column `error` of such a row says |
 //! | `batches` | the batches that have not been cleared away, in memory and in the journal |
 //! | `claims` | keeps two participants from relaying the same rows |
 //! | `resource` | votes on batches, and leaves all other work to the database's adapter |
@@ -13,8 +15,10 @@
 
 mod batches;
 mod claims;
+mod courier;
 mod destination;
 mod monitor;
+mod notes;
 mod part;
 mod relay;
 mod resource;

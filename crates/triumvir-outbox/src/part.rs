@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use triumvir_wire::document::Object;
 use triumvir_wire::document::publish::{Messages, Record, Value};
@@ -46,14 +46,14 @@ struct Publish<'a> {
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
 enum Saga {
     Start {
-        key: String,
+        key: Text,
         input: Option<Box<RawValue>>,
     },
     Signal {
-        key: String,
+        key: Text,
         name: String,
         value: Option<Box<RawValue>>,
-        id: Option<String>,
+        id: Option<Text>,
         start: Option<Start>,
     },
 }
@@ -62,6 +62,24 @@ enum Saga {
 #[serde(deny_unknown_fields)]
 struct Start {
     input: Option<Box<RawValue>>,
+}
+
+/// Text, or a number as it was written. SQL makes one from a column of numbers.
+struct Text(String);
+
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        match Box::<RawValue>::deserialize(from)?.get() {
+            number if is_number(number) => Ok(Self(number.to_owned())),
+            other => serde_json::from_str(other)
+                .map(Self)
+                .map_err(|_| serde::de::Error::custom("a key or an id must be text or a number")),
+        }
+    }
+}
+
+fn is_number(json: &str) -> bool {
+    json.parse::<f64>().is_ok()
 }
 
 fn read<'a, T: Deserialize<'a>>(row: &'a Row, form: &str) -> Result<T, String> {
@@ -108,13 +126,14 @@ fn message(json: &str, has_keys: bool) -> serde_json::Result<Message<'_>> {
     Ok(Message { json, record })
 }
 
-/// Accepts what SQL and PHP write: a number as the key, `null` or `[]` for no headers, and Base64 in several lines. A request
+/// Accepts what SQL and PHP write: a number as the key or a header, `null` or `[]` for no headers, and Base64 in several lines. A request
 /// would get an error for these at once, but a row only after its commit. `None` if there is nothing to correct.
 fn corrected(json: &str) -> Option<String> {
     let Object(fields) = serde_json::from_str(json).ok()?;
     let correct = |name: &str, value: &str| match (name, value) {
         ("headers", "null" | "[]") => Some("{}".to_owned()),
-        ("key", number) if number.parse::<f64>().is_ok() => Some(format!("\"{number}\"")),
+        ("headers", headers) => corrected_headers(headers),
+        ("key", number) if is_number(number) => Some(format!("\"{number}\"")),
         ("base64", text) => {
             Some(text.replace("\\n", "").replace("\\r", "")).filter(|short| short != text)
         }
@@ -130,11 +149,30 @@ fn corrected(json: &str) -> Option<String> {
     serde_json::to_string(&all).ok().filter(|_| has_changed)
 }
 
+/// Numbers and truth values become text, and a header that is `null` is left out.
+fn corrected_headers(json: &str) -> Option<String> {
+    let Object(headers) = serde_json::from_str(json).ok()?;
+    let (mut all, mut has_changed) = (BTreeMap::new(), false);
+    for (name, value) in &headers {
+        let value = value.get();
+        let is_plain = is_number(value) || ["true", "false"].contains(&value);
+        has_changed |= is_plain || value == "null";
+        if value != "null" {
+            let quote = if is_plain { "\"" } else { "" };
+            all.insert(
+                name,
+                RawValue::from_string([quote, value, quote].concat()).ok()?,
+            );
+        }
+    }
+    serde_json::to_string(&all).ok().filter(|_| has_changed)
+}
+
 /// What a row asks of a saga of this kind.
 pub(crate) fn saga_call(row: &Row, kind: &str) -> Result<SagaCall, String> {
     let form =
         r#"{"start": {"key": …, "input": …}} or {"signal": {"key": …, "name": …, "value": …}}"#;
-    let (key, signal, (field, value), id, start) = match read(row, form)? {
+    let (Text(key), signal, (field, value), id, start) = match read(row, form)? {
         Saga::Start { key, input } => (key, None, ("input", input), None, None),
         Saga::Signal {
             key,
@@ -153,7 +191,7 @@ pub(crate) fn saga_call(row: &Row, kind: &str) -> Result<SagaCall, String> {
             .map_err(|failure| failure.detail)
     };
     // The number alone could come again, in another database or after a restore.
-    let id = id.filter(|id| !id.is_empty());
+    let id = id.map(|Text(id)| id).filter(|id| !id.is_empty());
     Ok(SagaCall {
         saga,
         signal,
@@ -163,23 +201,60 @@ pub(crate) fn saga_call(row: &Row, kind: &str) -> Result<SagaCall, String> {
     })
 }
 
-/// The keys of a row, also of a bad one, as far as it is JSON. The content is not decoded, just as in [`messages`].
-pub(crate) fn keys(row: &Row) -> Vec<Vec<u8>> {
-    fn fields(json: &[u8]) -> BTreeMap<String, &RawValue> {
-        serde_json::from_slice(json).unwrap_or_default()
-    }
-    let part = row.part.strip_prefix("\u{feff}".as_bytes());
-    let calls = fields(part.unwrap_or(&row.part)).into_values();
-    let keyed =
+/// Where a message goes, and its key. A saga's start or signal has only the key.
+#[derive(Debug)]
+pub(crate) struct Head {
+    /// That of the first message is 1.
+    pub(crate) number: u32,
+    pub(crate) to: String,
+    pub(crate) key: Option<Vec<u8>>,
+}
+
+fn fields(json: &[u8]) -> BTreeMap<String, &RawValue> {
+    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    serde_json::from_slice(json).unwrap_or_default()
+}
+
+/// The heads of a row, also of a bad one, as far as it is JSON. The content is not decoded, just as in [`messages`].
+pub(crate) fn heads(row: &Row) -> Vec<Head> {
+    let calls = fields(&row.part).into_values();
+    let all =
         calls.flat_map(|call| serde_json::from_str(call.get()).unwrap_or_else(|_| vec![call]));
-    let key = |one: &RawValue| {
-        let key = fields(one.get().as_bytes()).remove("key")?.get();
-        match serde_json::from_str::<Value>(key) {
-            Ok(key) => Some(key.as_bytes().to_vec()),
-            Err(_) => key.parse::<f64>().is_ok().then(|| key.into()),
+    let key = |key: &str| match serde_json::from_str::<Value>(key) {
+        Ok(key) => Some(key.as_bytes().to_vec()),
+        Err(_) => is_number(key).then(|| key.into()),
+    };
+    let head = |(number, one): (u32, &RawValue)| {
+        let own = fields(one.get().as_bytes());
+        let to = own
+            .get("to")
+            .and_then(|to| serde_json::from_str(to.get()).ok());
+        Head {
+            number,
+            to: to.unwrap_or_default(),
+            key: own.get("key").and_then(|json| key(json.get())),
         }
     };
-    keyed.filter_map(key).collect()
+    (1..).zip(all).map(head).collect()
+}
+
+pub(crate) fn keys(row: &Row) -> Vec<Vec<u8>> {
+    heads(row).into_iter().filter_map(|head| head.key).collect()
+}
+
+pub(crate) fn is_signal(row: &Row) -> bool {
+    fields(&row.part).contains_key("signal")
+}
+
+/// A regular expression that each part matches in which `field` has this `value`. It ends before the first character that
+/// JSON may escape, or that has a meaning in an expression. A dot matches itself, too.
+pub(crate) fn pattern(field: &str, value: &str) -> String {
+    let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_:@ .".contains(sign);
+    let (begin, end) = match value.find(|sign| !is_plain(sign)) {
+        Some(at) => (&value[..at], ""),
+        None => (value, "[^0-9A-Za-z]"),
+    };
+    format!(r#""{field}"[[:space:]]*:[[:space:]]*"?{begin}{end}"#)
 }
 
 #[cfg(test)]
@@ -189,9 +264,9 @@ mod tests {
     fn row(part: &str) -> Row {
         Row {
             id: 1,
-            created: 0,
             bytes: part.len(),
             part: part.into(),
+            ..Row::default()
         }
     }
 
@@ -220,6 +295,17 @@ mod tests {
             r#"{"data":{"b": 1.50, "a": 2},"headers":{},"key":"42","to":"t"}"#
         );
         assert_eq!(sent[1].record.value, Some(Value::Bytes(vec![0, 255])));
+    }
+
+    #[test]
+    fn numbers_in_headers_and_in_the_calls_of_sagas_become_text() {
+        let part = r#"{"publish": [{"to": "t", "data": 1, "headers": {"a": 1.50, "b": true, "c": null, "d": "x"}}]}"#;
+        let sent = messages(&row(part), true).unwrap()[0].json.to_string();
+        let wanted = r#"{"data":1,"headers":{"a":"1.50","b":"true","d":"x"},"to":"t"}"#;
+        assert_eq!(sent, wanted);
+        let signal = row(r#"{"signal": {"key": 42, "name": "paid", "id": 7}}"#);
+        let call = saga_call(&signal, "order").unwrap();
+        assert_eq!((&*call.saga, &*call.id), ("order/42", "7"));
     }
 
     #[test]

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::task::JoinSet;
 use triumvir_adapter::Cluster;
+use triumvir_adapter::outbox::{DECLARED, IMPLIED};
 use triumvir_client::Client;
+use triumvir_messages::Marks;
 use triumvir_participant::{
     BranchId, Config, DataFolder, Decision, Finding, ParticipantKind, Payload, Prepared, Recovered,
     Refusal, Registered, Resource, ResourceError, TxnId, Unfinished, Write,
@@ -32,6 +34,7 @@ pub struct WithOutbox<R, T> {
     shared: Arc<Shared<T>>,
     /// They end together with this value.
     tasks: Mutex<JoinSet<()>>,
+    marks: Arc<Marks>,
 }
 
 impl<R: Resource, T: Table> WithOutbox<R, T> {
@@ -51,6 +54,11 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
         let shared = Shared {
             name: participant.name.clone(),
             table,
+            config: config.clone(),
+            turns: (config.destinations.iter())
+                .map(|at| (at.to_string(), tokio::sync::Mutex::default()))
+                .collect(),
+            writes: OnceLock::new(),
             client: client.credentials(config.credentials.clone()).build()?,
             cluster: Cluster::of::<BoxError>(participant)?,
             batches: Arc::new(Batches::load(directory.database())?),
@@ -63,6 +71,7 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
             adapter,
             shared: Arc::new(shared),
             tasks: Mutex::default(),
+            marks: Arc::new(Marks::load(directory.database())?),
         })
     }
 
@@ -80,6 +89,18 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
 
     fn registered(&self, registered: Registered) {
         let (shared, mut tasks) = (&self.shared, lock(&self.tasks));
+        let _ = shared.writes.set(registered.writes.clone());
+        let (marks, writes) = (self.marks.clone(), registered.writes.clone());
+        let (has_outbox, config) = (!shared.progress.is_empty(), &shared.config);
+        let states = [
+            (DECLARED, config.is_alone),
+            (IMPLIED, config.cannot_prepare),
+        ];
+        tasks.spawn(async move {
+            for (key, is_so) in states {
+                marks.set(key, has_outbox && is_so, &writes).await;
+            }
+        });
         let mut former = shared.batches.destinations();
         former.extend(lock(&shared.claims).keys().cloned());
         let former = former.iter().filter_map(|at| at.parse().ok());
@@ -93,6 +114,9 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
         }
         if !shared.progress.is_empty() {
             tasks.spawn(monitor::watch_brokers(shared.clone()));
+        }
+        if shared.config.keeps {
+            tasks.spawn(monitor::prune(shared.clone()));
         }
         self.adapter.registered(registered);
     }
@@ -128,6 +152,10 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
+        if *work != *PART && self.shared.config.is_alone {
+            let detail = "the setting outbox_only allows nothing but the outbox";
+            return Err(Refusal::new("outbox-only", detail));
+        }
         if *work != *PART {
             return self.adapter.prepare(branch, work).await;
         }

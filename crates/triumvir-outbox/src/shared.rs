@@ -1,14 +1,14 @@
 //! The settings of an outbox, and the state that its parts share in one term.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use triumvir_adapter::Cluster;
 use triumvir_client::{Client, Credentials};
-use triumvir_participant::Finding;
+use triumvir_participant::{Finding, Writes};
 
 use crate::Destination;
 use crate::batches::Batches;
@@ -25,6 +25,12 @@ pub struct OutboxConfig {
     pub destinations: Vec<Destination>,
     /// Those of the client as which the relay commits.
     pub credentials: Credentials,
+    /// Whether delivered rows are to be kept.
+    pub keeps: bool,
+    /// Whether the database takes part in nothing but its outbox.
+    pub is_alone: bool,
+    /// Whether its server allows nothing else in this term.
+    pub cannot_prepare: bool,
 }
 
 #[derive(Debug)]
@@ -32,6 +38,7 @@ pub(crate) struct Shared<T> {
     /// The database's participant.
     pub(crate) name: String,
     pub(crate) table: T,
+    pub(crate) config: OutboxConfig,
     pub(crate) client: Client,
     pub(crate) cluster: Cluster,
     pub(crate) batches: Arc<Batches>,
@@ -39,6 +46,10 @@ pub(crate) struct Shared<T> {
     pub(crate) is_drained: AtomicBool,
     /// What the relay of each destination reports.
     pub(crate) progress: BTreeMap<Destination, Mutex<Progress>>,
+    /// For each destination: held while its relay works, and while an operator changes rows that the relay may have read.
+    pub(crate) turns: BTreeMap<String, tokio::sync::Mutex<()>>,
+    /// Set once the cluster has accepted the journal.
+    pub(crate) writes: OnceLock<Writes>,
     pub(crate) findings: Mutex<Vec<Finding>>,
 }
 
@@ -49,6 +60,16 @@ pub(crate) struct Progress {
     pub(crate) trouble: Option<Trouble>,
     /// Why the destination's broker takes no messages, as the cluster has last said.
     pub(crate) outage: Option<String>,
+    /// Where the holder of the destination is, as the cluster has last said.
+    pub(crate) address: Option<String>,
+    /// Whether the destination is an adapter of webhooks.
+    pub(crate) has_receivers: bool,
+    /// The last answer of each receiver at which messages wait because of one, and since when that is so.
+    pub(crate) failures: BTreeMap<String, (Instant, String)>,
+    /// Set when an operator has changed rows, with the receivers whose rows were retried.
+    pub(crate) changed: Option<BTreeSet<String>>,
+    /// Set when the table may have changed since the monitor has last looked.
+    pub(crate) is_stirred: bool,
 }
 
 /// Why rows are not delivered.
@@ -65,6 +86,11 @@ impl Default for Progress {
             floor: FIRST,
             trouble: None,
             outage: None,
+            address: None,
+            has_receivers: false,
+            failures: BTreeMap::new(),
+            changed: None,
+            is_stirred: true,
         }
     }
 }
@@ -86,6 +112,13 @@ impl Progress {
 }
 
 impl<T> Shared<T> {
+    /// What the relay of the destination with this name reports. `None` if there is none.
+    pub(crate) fn progress_of(&self, at: &str) -> Option<MutexGuard<'_, Progress>> {
+        let mut all = self.progress.iter();
+        all.find(|(own, _)| own.name() == at)
+            .map(|(_, progress)| lock(progress))
+    }
+
     /// The names of the destinations, sorted.
     pub(crate) fn names(&self) -> Vec<&str> {
         self.progress.keys().map(Destination::name).collect()

@@ -12,12 +12,22 @@ pub enum State {
     Ready,
     /// It cannot be delivered, until an operator retries it.
     Bad,
-    /// An earlier row with its key is bad, or waits.
+    /// An earlier row with its key is bad, or waits. Or a receiver of webhooks has not confirmed it yet.
     Waiting,
+    /// Its earliest time has not come. Only an extended table has this state and the next.
+    Later,
+    /// It is delivered, and kept.
+    Sent,
 }
 
 impl State {
-    pub(crate) const ALL: [Self; 3] = [Self::Ready, Self::Bad, Self::Waiting];
+    /// Those that a row can have while it is being delivered.
+    pub(crate) const LIVE: [Self; 3] = [Self::Ready, Self::Bad, Self::Waiting];
+
+    pub(crate) fn of(word: &str) -> Option<Self> {
+        let mut all = Self::LIVE.into_iter().chain([Self::Later, Self::Sent]);
+        all.find(|state| state.word() == word)
+    }
 
     /// Its value in the table.
     #[must_use]
@@ -26,6 +36,8 @@ impl State {
             Self::Ready => "ready",
             Self::Bad => "bad",
             Self::Waiting => "waiting",
+            Self::Later => "later",
+            Self::Sent => "sent",
         }
     }
 }
@@ -48,8 +60,37 @@ impl<'a> Range<'a> {
     }
 }
 
+/// Narrows a [`Range`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Filter<'a> {
+    /// The highest id.
+    pub up_to: Option<i64>,
+    /// Only these rows, in ascending order, unless there are none.
+    pub ids: &'a [i64],
+    /// A text that the column `error` has.
+    pub error_has: &'a str,
+    /// Regular expressions that the part matches.
+    pub part_has: &'a [String],
+}
+
+/// How many ids one statement names. MariaDB turns a list of 1,000 into a join, which may lock other rows.
+pub const IDS_MAX: usize = 500;
+
+/// The rows of webhooks that wait for the same receivers.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Group {
+    /// How their column `error` begins, up to the end of the list of receivers. Empty if it has no such list.
+    pub head: String,
+    /// How many there are.
+    pub count: u64,
+    /// The lowest and the highest id.
+    pub ids: (i64, i64),
+    /// The age of the oldest one.
+    pub oldest_millis: u64,
+}
+
 /// A row, as the relay reads it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Row {
     /// Its id.
     pub id: i64,
@@ -59,6 +100,20 @@ pub struct Row {
     pub bytes: usize,
     /// Its part. Empty if that is far too large.
     pub part: Vec<u8>,
+    /// Its column `error`.
+    pub error: String,
+    /// When it was read, by the clock of the database.
+    pub now: i64,
+    /// Its earliest time.
+    pub not_before: Option<i64>,
+    /// When it was delivered.
+    pub sent: Option<i64>,
+}
+
+impl Row {
+    pub(crate) fn is_due(&self) -> bool {
+        self.not_before.is_none_or(|time| time <= self.now)
+    }
 }
 
 /// A row, as operators see it.
@@ -94,6 +149,9 @@ pub enum Created<'a> {
     Until(i64),
 }
 
+/// The id of a row, and the new value of its column `error`.
+pub type Marked = (i64, Option<String>);
+
 /// A result, or the reason for people why there is none. A change that has failed may have taken effect.
 pub type Answer<T> = Result<T, String>;
 
@@ -120,7 +178,7 @@ pub trait Table: Send + Sync + 'static {
     fn tally(&self, range: Range<'_>, limit: u64) -> impl Future<Output = Answer<Tally>> + Send;
 
     /// Gives those of the `rows` that have the state `from` the state `to`, each with its error. One whose id is taken
-    /// in that state gets a new id.
+    /// in that state gets a new id. A row that leaves one of the states of an extended table loses the time of that state.
     fn mark(
         &self,
         at: &str,
@@ -155,4 +213,104 @@ pub trait Table: Send + Sync + 'static {
 
     /// Some destinations of rows that are not among the sorted `known` ones.
     fn others(&self, known: &[&str]) -> impl Future<Output = Answer<Vec<String>>> + Send;
+
+    /// Deletes or keeps the rows `ids`, which are delivered.
+    fn retire(
+        &self,
+        at: &str,
+        ids: &[i64],
+        created: Created<'_>,
+    ) -> impl Future<Output = Answer<()>> + Send {
+        self.delete(at, &State::LIVE, ids, created)
+    }
+
+    /// Whether it has the columns for the earliest time and for kept rows.
+    fn is_extended(&self) -> impl Future<Output = Answer<bool>> + Send {
+        async { Ok(false) }
+    }
+
+    /// Makes some rows ready whose time has come. Returns their ids.
+    fn wake(&self, _at: &str) -> impl Future<Output = Answer<Vec<i64>>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Deletes some rows that were kept for long enough. Returns whether there may be more.
+    fn prune(&self, _at: &str) -> impl Future<Output = Answer<bool>> + Send {
+        async { Ok(false) }
+    }
+
+    /// Some tables of the same name in other schemas that have rows, and no relay.
+    fn namesakes(&self) -> impl Future<Output = Answer<Vec<String>>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Like [`read`](Self::read), for the rows that pass a filter. The simulator's table lacks this and the next two
+    /// methods, which only webhooks and operators need.
+    fn search(
+        &self,
+        _: Range<'_>,
+        _: Filter<'_>,
+        _limit: usize,
+    ) -> impl Future<Output = Answer<Vec<Row>>> + Send {
+        async { Err(NO_SEARCH.to_owned()) }
+    }
+
+    /// The id of the last of the first `count` rows of `range`. `None` if it has fewer.
+    fn edge(&self, _: Range<'_>, _count: u64) -> impl Future<Output = Answer<Option<i64>>> + Send {
+        async { Err(NO_SEARCH.to_owned()) }
+    }
+
+    /// The first `limit` rows of `range`, by their receivers.
+    fn groups(&self, _: Range<'_>, _limit: u64) -> impl Future<Output = Answer<Vec<Group>>> + Send {
+        async { Err(NO_SEARCH.to_owned()) }
+    }
+}
+
+const NO_SEARCH: &str = "this table cannot be searched";
+
+/// How many rows one statement of a search passes at most, so that it ends soon.
+pub(crate) const WINDOW: u64 = 20_000;
+
+/// The next rows of `range` that pass `filter`, at most `limit`, and perhaps none. Moves `range` behind them. `None` at
+/// its end.
+pub(crate) async fn next_page(
+    table: &impl Table,
+    range: &mut Range<'_>,
+    mut filter: Filter<'_>,
+    limit: usize,
+) -> Answer<Option<Vec<Row>>> {
+    let mut end = filter.up_to.unwrap_or(i64::MAX);
+    if let Some(last) = filter.ids.last() {
+        end = end.min(*last);
+    }
+    if range.after >= end {
+        return Ok(None);
+    }
+    let rest = &filter.ids[filter.ids.partition_point(|id| *id <= range.after)..];
+    filter.ids = &rest[..rest.len().min(IDS_MAX)];
+    let is_narrow = !filter.error_has.is_empty() || !filter.part_has.is_empty();
+    let edge = match filter.ids.last() {
+        None if is_narrow => table.edge(*range, WINDOW).await?,
+        last => last.copied(),
+    };
+    let up_to = edge.map_or(end, |edge| edge.min(end));
+    filter.up_to = Some(up_to);
+    let rows = table.search(*range, filter, limit).await?;
+    range.after = rows.last().map_or(up_to, |row| row.id);
+    Ok(Some(rows))
+}
+
+/// The next groups of `range`, which it moves behind their rows. `None` at its end.
+pub(crate) async fn next_groups(
+    table: &impl Table,
+    range: &mut Range<'_>,
+) -> Answer<Option<Vec<Group>>> {
+    if range.after == i64::MAX {
+        return Ok(None);
+    }
+    let groups = table.groups(*range, WINDOW).await?;
+    let is_full = groups.iter().map(|group| group.count).sum::<u64>() == WINDOW;
+    let last = groups.iter().map(|group| group.ids.1).max();
+    range.after = last.filter(|_| is_full).unwrap_or(i64::MAX);
+    Ok(Some(groups))
 }

@@ -1,24 +1,42 @@
 //! Plain SQL in the adapter's database.
 
 use tokio_postgres::SimpleQueryMessage;
-use triumvir_adapter::database::{Dialect, Queries, TextRow};
+use triumvir_adapter::database::{Dialect, Lent, Queries, TextRow};
 
 use crate::Postgres;
-use crate::connect::connection::DatabaseError;
+use crate::adapter::PostgresAdapter;
+use crate::connect::connection::{Connection, DatabaseError};
 
-/// They end with the statements. The server must not go on with a statement that the adapter has given up.
-const SETTINGS: &str = "set transaction isolation level read committed; set local lock_timeout = '3s'; \
-    set local enable_seqscan = off; set local enable_bitmapscan = off; set local jit = off";
+/// Those of each new connection. The server must not go on with a statement that the adapter has given up.
+const SETTINGS: &str = "set default_transaction_isolation = 'read committed'; set lock_timeout = '3s'; \
+    set enable_seqscan = off; set enable_bitmapscan = off; set jit = off";
+
+impl PostgresAdapter {
+    /// A connection for plain SQL.
+    pub(crate) async fn querier(&self) -> Result<Lent<'_, Connection>, DatabaseError> {
+        let time = self.config.call_timeout.as_millis();
+        let set_up = |connection: Connection| async move {
+            let settings = format!("{SETTINGS}; set statement_timeout = {time}");
+            let set = connection.client.batch_execute(&settings);
+            connection.run(set).await?;
+            Ok(connection)
+        };
+        self.frame.querier(set_up).await
+    }
+}
 
 impl Queries for Postgres {
     const DIALECT: Dialect = Dialect::Postgres;
 
+    fn cannot_prepare(&self) -> bool {
+        let session = self.adapter.frame.session();
+        session.is_ok_and(|session| !session.facts.can_prepare)
+    }
+
     async fn query(&self, text: &str) -> Result<Vec<TextRow>, String> {
-        let time = self.adapter.config.call_timeout.as_millis();
-        let text = format!("{SETTINGS}; set local statement_timeout = {time}; {text}");
         let run = async {
-            let lent = self.adapter.frame.querier().await?;
-            let query = lent.connection.client.simple_query(&text);
+            let lent = self.adapter.querier().await?;
+            let query = lent.connection.client.simple_query(text);
             let messages = lent.connection.run_commit(query).await;
             if !matches!(messages, Err(DatabaseError::Lost { .. })) {
                 lent.give_back();

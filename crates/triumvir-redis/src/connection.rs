@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use redis::RedisError;
 use redis::aio::MultiplexedConnection;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use triumvir_messages::records::{Batch, Blame, Connection, Failure, Found, Record, Route};
 use triumvir_messages::{BrokerError, Mark};
 use uuid::Uuid;
 
+use crate::sentinel::Watched;
 use crate::write::{Write, is_for_key};
-use crate::{lost, ping};
+use crate::{caution, lost, ping};
 
 const STORE: &str = include_str!("store.lua");
 
@@ -23,11 +25,16 @@ const FENCE: &str =
 
 /// How often the connection is tested.
 const PING_EVERY: Duration = Duration::from_secs(1);
+/// After so many tests, the server is asked for its settings again.
+const PINGS_PER_LOOK: u32 = 10;
 
 /// An open connection to a Redis or Valkey server.
 #[derive(Debug)]
 pub struct RedisConnection {
     server: MultiplexedConnection,
+    /// Set if Sentinels have named the server.
+    watched: Option<Watched>,
+    caution: watch::Receiver<Option<String>>,
     /// The name of the participant's hash.
     hash: String,
     /// Only the connection whose word is in the hash can store.
@@ -49,6 +56,7 @@ enum Answer<'a> {
 impl RedisConnection {
     pub(crate) async fn open(
         mut server: MultiplexedConnection,
+        watched: Option<Watched>,
         hash: &str,
         unwritten: Arc<AtomicU64>,
     ) -> Result<Self, BrokerError> {
@@ -56,14 +64,26 @@ impl RedisConnection {
         let mut fence = redis::cmd("EVAL");
         fence.arg(FENCE).arg(1).arg(hash).arg(&word);
         fence.exec_async(&mut server).await.map_err(unsuitable)?;
-        let pinged = server.clone();
+        if let Some(watched) = &watched {
+            // This covers a batch of the former connection, whose receipt is read next.
+            watched.confirm(&server).await?;
+        }
+        let (pinged, (cautions, caution)) = (server.clone(), watch::channel(None));
         let pings = tokio::spawn(async move {
-            while ping(&pinged).await.is_ok() {
-                sleep(PING_EVERY).await;
+            loop {
+                cautions.send_replace(caution::ask(&pinged).await);
+                for _ in 0..PINGS_PER_LOOK {
+                    if ping(&pinged).await.is_err() {
+                        return;
+                    }
+                    sleep(PING_EVERY).await;
+                }
             }
         });
         Ok(Self {
             server,
+            watched,
+            caution,
             hash: hash.to_owned(),
             word,
             unwritten,
@@ -111,6 +131,13 @@ impl RedisConnection {
         }
     }
 
+    async fn receipt(&self) -> Result<Option<String>, BrokerError> {
+        let mut read = redis::cmd("HGET");
+        read.arg(&self.hash).arg("receipt");
+        let found = read.query_async(&mut self.server.clone()).await;
+        found.map_err(lost)
+    }
+
     /// Finds the message that the user may not write.
     async fn forbidden(&self, records: &[&Record], why: String) -> Failure {
         for &record in records {
@@ -154,9 +181,17 @@ impl Connection for RedisConnection {
         let note_unwritten = |receipt| self.unwritten.store(receipt, Ordering::SeqCst);
         note_unwritten(batch.receipt);
         ping(&self.server).await.map_err(lost)?;
+        if let Some(watched) = &self.watched {
+            watched.check().await?;
+        }
         note_unwritten(0);
         match self.run(&batch.receipt.to_string(), &batch.records).await? {
-            Answer::Done => Ok(Vec::new()),
+            Answer::Done => {
+                if let Some(watched) = &self.watched {
+                    watched.confirm(&self.server).await?;
+                }
+                Ok(Vec::new())
+            }
             Answer::Refused(record, why) => Err(refused(record, why)),
             Answer::Forbidden(why) => Err(self.forbidden(&batch.records, why).await),
             Answer::Fenced => {
@@ -170,16 +205,36 @@ impl Connection for RedisConnection {
         }
     }
 
+    /// A server that gets only keys is taken for a cache.
+    fn caution(&self, routes: &[String]) -> Option<String> {
+        let is_cache = !routes.is_empty() && routes.iter().all(|to| to.starts_with("key:"));
+        self.caution.borrow().clone().filter(|_| !is_cache)
+    }
+
+    async fn loss(&self, confirmed: u64) -> Result<Option<String>, BrokerError> {
+        let found = self.receipt().await?;
+        let number = |text: &str| text.trim_end_matches(" begun").parse::<u64>().ok();
+        Ok(match found.as_deref().and_then(number) {
+            Some(kept) if kept >= confirmed => None,
+            // A receipt is a time in microseconds.
+            Some(kept) => Some(format!(
+                "Redis has lost the messages that it confirmed in its last {} seconds before a failover or a restart",
+                (confirmed - kept).div_ceil(1_000_000)
+            )),
+            None => Some(
+                "Redis has lost messages that it had confirmed, by a restart without persistence, FLUSHALL or eviction, or \
+                 the URL leads to another server"
+                    .to_owned(),
+            ),
+        })
+    }
+
     async fn find(&self, batch: &Batch<'_>, _: &[Mark]) -> Result<Found, BrokerError> {
         if self.unwritten.load(Ordering::SeqCst) == batch.receipt {
             return Ok(Found::Absent);
         }
-        let mut read = redis::cmd("HGET");
-        read.arg(&self.hash).arg("receipt");
-        let found: Result<Option<String>, RedisError> =
-            read.query_async(&mut self.server.clone()).await;
         Ok(
-            match judge(found.map_err(lost)?.as_deref(), batch.receipt) {
+            match judge(self.receipt().await?.as_deref(), batch.receipt) {
                 // No later message is published yet, so the keys end as if they were written once.
                 Found::Unknown(_) if batch.records.iter().all(|one| is_for_key(one)) => {
                     Found::Absent

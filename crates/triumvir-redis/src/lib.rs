@@ -7,7 +7,10 @@
 //! word into its field `connection`. One script, `store.lua`, checks that word, and writes a batch and the field `receipt`.
 //! Redis keeps or loses all writes of a script together, in its files as in its replicas.
 
+mod address;
+mod caution;
 mod connection;
+mod sentinel;
 mod write;
 
 use std::path::PathBuf;
@@ -15,22 +18,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use redis::aio::MultiplexedConnection;
-use redis::io::tcp::TcpSettings;
-use redis::{
-    AsyncConnectionConfig, Client, ConnectionInfo, ErrorKind, IntoConnectionInfo as _, RedisError,
-};
+use redis::{AsyncConnectionConfig, Client, ConnectionInfo, ErrorKind, RedisError};
 use triumvir_messages::records::{Broker, Owner, Record};
 use triumvir_messages::{BrokerError, MessagesConfig, read_user};
 
+use self::address::Address;
 #[doc(hidden)]
 pub use self::connection::RedisConnection;
+use self::sentinel::{Sentinels, Watched};
 use self::write::Write;
 
 /// A Redis or Valkey server.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Redis {
-    server: ConnectionInfo,
+    address: Address,
     user_file: Option<PathBuf>,
     /// The receipt of a batch that is certainly not stored, although its connection has failed.
     unwritten: Arc<AtomicU64>,
@@ -44,33 +46,32 @@ impl Redis {
     ///
     /// The URL is not valid.
     pub fn new(url: &str, user_file: Option<PathBuf>) -> Result<Self, String> {
-        let server = url.into_connection_info().map_err(|error| {
-            format!("{error}. Its form is redis://HOST:PORT/DATABASE, or rediss://… for TLS")
-        })?;
         Ok(Self {
-            server: server.set_tcp_settings(TcpSettings::default().set_nodelay(true)),
+            address: Address::parse(url)?,
             user_file,
             unwritten: Arc::default(),
         })
     }
 
-    async fn log_in(&self) -> Result<MultiplexedConnection, BrokerError> {
-        let mut login = self.server.redis_settings().clone().set_skip_set_lib_name();
+    async fn log_in(&self) -> Result<(MultiplexedConnection, Option<Watched>), BrokerError> {
+        let (mut server, mut watched) = (self.address.server.clone(), None);
+        if let Some((name, places)) = &self.address.sentinels {
+            let sentinels = Sentinels::new(name, places);
+            let view = sentinels.view().await?;
+            server = view.lead(server);
+            watched = Some(Watched { sentinels, view });
+        }
+        let mut login = server.redis_settings().clone().set_skip_set_lib_name();
         if let Some(file) = &self.user_file {
             let user = read_user(file)?;
             let (name, password) = user.split_once(':').unwrap_or(("", &user));
             let name = if name.is_empty() { "default" } else { name };
             login = login.set_username(name).set_password(password);
         }
-        let client = Client::open(self.server.clone().set_redis_settings(login)).map_err(lost)?;
-        // The caller sets the timeouts.
-        let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(None)
-            .set_response_timeout(None);
-        let connected = client.get_multiplexed_async_connection_with_config(&config);
-        let server = connected.await.map_err(lost)?;
+        let server = connect(server.set_redis_settings(login)).await;
+        let server = server.map_err(lost)?;
         ping(&server).await.map_err(lost)?;
-        Ok(server)
+        Ok((server, watched))
     }
 }
 
@@ -88,7 +89,8 @@ impl Broker for Redis {
     }
 
     async fn connect(&self, owner: &Owner) -> Result<RedisConnection, BrokerError> {
-        RedisConnection::open(self.log_in().await?, &owner.id, self.unwritten.clone()).await
+        let (server, watched) = self.log_in().await?;
+        RedisConnection::open(server, watched, &owner.id, self.unwritten.clone()).await
     }
 
     async fn check_login(&self) -> Result<(), BrokerError> {
@@ -98,6 +100,16 @@ impl Broker for Redis {
     fn check(&self, record: &Record) -> Result<(), String> {
         Write::of(record).map(drop)
     }
+}
+
+/// The caller sets the timeouts.
+async fn connect(place: ConnectionInfo) -> Result<MultiplexedConnection, RedisError> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
+    let client = Client::open(place)?;
+    let connected = client.get_multiplexed_async_connection_with_config(&config);
+    connected.await
 }
 
 async fn ping(server: &MultiplexedConnection) -> Result<(), RedisError> {

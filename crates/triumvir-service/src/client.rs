@@ -99,7 +99,9 @@ impl Client {
         }
         let transport = match config.url.starts_with("grpc") {
             true => Transport::Grpc(Grpc::new(config)?.into()),
-            false => Transport::Http(Endpoint::new(&config.url, config.secret.clone())?.into()),
+            false => Transport::Http(
+                Endpoint::new(&config.url, config.proofs(), config.call_timeout)?.into(),
+            ),
         };
         Ok(Self {
             transport,

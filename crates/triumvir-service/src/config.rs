@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use triumvir_participant::StorageError;
 
-use crate::Secret;
 use crate::client::Client;
+use crate::{Proofs, Secret, Token};
 
 /// How the adapter reaches its service.
 #[derive(Clone, Debug)]
@@ -18,6 +18,9 @@ pub struct ServiceConfig {
     /// The directory with `ca.crt`, `tls.crt` and `tls.key` for `grpcs://`.
     #[doc(hidden)]
     pub tls: Option<PathBuf>,
+    /// The bearer token that the calls carry.
+    #[doc(hidden)]
+    pub token: Option<Token>,
     /// How long the service may take to answer one call. The call is then repeated.
     pub call_timeout: Duration,
 }
@@ -30,6 +33,13 @@ impl ServiceConfig {
     /// See [`StartError`].
     pub fn check(&self) -> Result<(), StartError> {
         Client::new("", self).map(drop)
+    }
+
+    pub(crate) fn proofs(&self) -> Proofs {
+        Proofs {
+            secret: self.secret.clone(),
+            token: self.token.clone(),
+        }
     }
 }
 
@@ -64,6 +74,7 @@ impl Default for ServiceConfig {
             url: String::new(),
             secret: None,
             tls: None,
+            token: None,
             call_timeout: Duration::from_secs(10),
         }
     }
@@ -87,6 +98,10 @@ pub enum StartError {
     #[doc(hidden)]
     #[error("service_tls cannot be used: {0}")]
     Tls(String),
+    /// The URL has a user, and there is a token, too.
+    #[doc(hidden)]
+    #[error("a user in the URL and a token cannot both be sent")]
+    TwoLogins,
     /// The adapter is asked to take the place of a lost one.
     #[error(
         "this participant cannot replace a lost data directory by itself, because only that directory knew \

@@ -1,111 +1,172 @@
 //! Posts signed requests to one URL. It follows no redirect. The adapter for webhooks uses this, too.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
-use http_body_util::Full;
+use hyper::Uri;
 use hyper::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue,
 };
-use hyper::{Request, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::{Client, ResponseFuture};
-use hyper_util::rt::TokioExecutor;
-use percent_encoding::percent_decode_str;
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response, Url};
 use tower::ServiceExt as _;
 
-use crate::tls::{no_authorities, provider};
-use crate::{Secret, StartError};
+use crate::{Secret, StartError, Token, tls};
 
-/// A URL, with its connections and its secret.
+const USER_AGENT: &str = concat!("Triumvir/", env!("CARGO_PKG_VERSION"));
+/// How long [`Endpoint::reach`] tries the addresses of a host.
+const REACH_MAX: Duration = Duration::from_secs(4);
+
+/// How requests prove who has sent them.
+#[derive(Clone, Debug, Default)]
+pub struct Proofs {
+    /// It signs each request.
+    pub secret: Option<Secret>,
+    /// It is sent as a bearer token.
+    pub token: Option<Token>,
+}
+
+impl Proofs {
+    /// The headers with the id of a request, its time, the signature of `body`, and the token.
+    pub(crate) fn headers(&self, id: &str, body: &[u8]) -> Result<HeaderMap, String> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.unwrap_or_default().as_secs();
+        let mut all = vec![
+            ("idempotency-key", id.to_owned()),
+            ("webhook-id", id.to_owned()),
+            ("webhook-timestamp", now.to_string()),
+        ];
+        if let Some(secret) = &self.secret {
+            all.push(("webhook-signature", secret.sign(id, now, body)?));
+        }
+        let header = |(name, value): (_, String)| {
+            let value = HeaderValue::try_from(value).expect("ids are plain text");
+            (HeaderName::from_static(name), value)
+        };
+        let mut headers: HeaderMap = all.into_iter().map(header).collect();
+        if let Some(token) = &self.token {
+            headers.insert(AUTHORIZATION, token.header()?);
+        }
+        Ok(headers)
+    }
+}
+
+/// Why a request has no answer.
+#[derive(Debug)]
+pub struct NoAnswer {
+    /// The reason, for people. It does not contain the URL, which may have a token.
+    pub why: String,
+    /// Whether the request certainly has not left.
+    pub is_unsent: bool,
+}
+
+/// A URL, with its connections and its proofs.
 #[derive(Debug)]
 pub struct Endpoint {
-    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    connector: HttpsConnector<HttpConnector>,
-    uri: Uri,
-    /// The user in the URL, as a header.
-    user: Option<HeaderValue>,
-    secret: Option<Secret>,
+    http: Client,
+    url: Url,
+    proofs: Proofs,
 }
 
 impl Endpoint {
-    /// Does not connect.
+    /// Does not connect. The addresses of the host share two thirds of the `call_timeout`, so a silent one leaves time for
+    /// the next.
     ///
     /// # Errors
     ///
     /// See [`StartError`].
-    pub fn new(url: &str, secret: Option<Secret>) -> Result<Self, StartError> {
-        let wrong = || wrong_url(url);
-        let uri: Uri = url.parse().map_err(|_| wrong())?;
-        let host = uri.host().ok_or_else(wrong)?;
-        if secret.is_none() && !is_local(host) {
+    pub fn new(url: &str, proofs: Proofs, call_timeout: Duration) -> Result<Self, StartError> {
+        let url = parse(url)?;
+        let is_local = url.host_str().is_some_and(is_local);
+        if proofs.secret.is_none() && !is_local {
             return Err(StartError::Unsigned);
         }
-        let connector = connector(&uri)?;
+        if proofs.token.is_some() && (!url.username().is_empty() || url.password().is_some()) {
+            return Err(StartError::TwoLogins);
+        }
+        let http = Client::builder()
+            .use_preconfigured_tls(tls::for_http(url.scheme() == "https")?)
+            .user_agent(USER_AGENT)
+            .redirect(Policy::none())
+            .connect_timeout(call_timeout * 2 / 3);
+        // A proxy would take this name for its own machine.
+        let http = if is_local { http.no_proxy() } else { http };
+        let http = http.build();
         Ok(Self {
-            http: Client::builder(TokioExecutor::new()).build(connector.clone()),
-            connector,
-            user: user(&uri),
-            uri,
-            secret,
+            http: http.map_err(|error| StartError::Authorities(std::io::Error::other(error)))?,
+            url,
+            proofs,
         })
     }
 
     /// Opens a connection, with its TLS handshake, and closes it without a request.
     pub(crate) async fn check_connection(&self) -> Result<(), String> {
-        let opened = self.connector.clone().oneshot(self.uri.clone()).await;
-        opened.map(drop).map_err(|error| explain(&*error))
+        Self::reach(self.url.as_str()).await
     }
 
-    /// Opens a connection to `url` in the same way.
+    /// Opens a connection to `url` in the same way, or to its proxy if it has one.
     ///
     /// # Errors
     ///
     /// Why that fails, for people.
     #[doc(hidden)]
     pub async fn reach(url: &str) -> Result<(), String> {
-        let uri: Uri = url.parse().map_err(|error| explain(&error))?;
-        let connector = connector(&uri).map_err(|error| explain(&error))?;
-        connector
-            .oneshot(uri)
-            .await
-            .map(drop)
-            .map_err(|error| explain(&*error))
+        let url = parse(url).map_err(|_| "the URL cannot be read")?;
+        let uri = url.origin().ascii_serialization().parse::<Uri>();
+        let uri = uri.map_err(|error| explain(&error))?;
+        let proxy = Matcher::from_env().intercept(&uri);
+        let proxy = proxy.filter(|_| !uri.host().is_some_and(is_local));
+        let uri = proxy.map_or(uri, |proxy| proxy.uri().clone());
+        let tls = tls::for_http(uri.scheme_str() == Some("https"));
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_connect_timeout(Some(REACH_MAX));
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls.map_err(|error| explain(&error))?)
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(tcp);
+        let opened = connector.oneshot(uri).await;
+        opened.map(drop).map_err(|error| explain(&*error))
     }
 
     /// Posts `body` once. `id` is plain text, and the same for every repetition.
-    pub fn post(&self, id: &str, headers: HeaderMap, body: Vec<u8>) -> ResponseFuture {
-        let mut request = Request::post(self.uri.clone())
+    ///
+    /// # Errors
+    ///
+    /// There is no answer, or a file with a proof cannot be used.
+    pub async fn post(
+        &self,
+        id: &str,
+        headers: HeaderMap,
+        body: Vec<u8>,
+    ) -> Result<Response, NoAnswer> {
+        let proofs = self.proofs.headers(id, &body).map_err(|why| NoAnswer {
+            why,
+            is_unsent: true,
+        })?;
+        let request = self.http.post(self.url.clone());
+        let request = request
             // The answer is read as it comes.
             .header(ACCEPT_ENCODING, "identity")
             // Otherwise an empty body has none, which some servers refuse.
-            .header(CONTENT_LENGTH, body.len());
-        if let Some(user) = &self.user {
-            request = request.header(AUTHORIZATION, user);
-        }
-        let signed = identifying_headers(id, self.secret.as_ref(), &body);
-        let request = request.body(Full::from(body));
-        let mut request = request.expect("the names of participants are plain text");
-        request.headers_mut().extend(signed);
-        request.headers_mut().extend(headers);
-        self.http.request(request)
+            .header(CONTENT_LENGTH, body.len())
+            .headers(proofs)
+            .headers(headers);
+        request.body(body).send().await.map_err(|error| NoAnswer {
+            is_unsent: error.is_connect(),
+            why: explain(&error.without_url()),
+        })
     }
 }
 
-fn connector(uri: &Uri) -> Result<HttpsConnector<HttpConnector>, StartError> {
-    let connector = HttpsConnectorBuilder::new();
-    let connector = match uri.scheme_str() {
-        Some("https") => connector
-            .with_provider_and_native_roots(provider())
-            .map_err(StartError::Authorities)?,
-        // Without encryption, no authority is needed.
-        Some("http") => connector.with_tls_config(no_authorities()),
-        _ => return Err(wrong_url(&uri.to_string())),
-    };
-    Ok(connector.https_or_http().enable_http1().build())
+fn parse(text: &str) -> Result<Url, StartError> {
+    // The parser would also accept `http:host`.
+    let is_http = |url: &Url| matches!(url.scheme(), "http" | "https") && text.contains("://");
+    let url = Url::parse(text).ok().filter(is_http);
+    url.ok_or_else(|| wrong_url(text))
 }
 
 pub(crate) fn is_local(host: &str) -> bool {
@@ -120,23 +181,6 @@ pub(crate) fn wrong_url(url: &str) -> StartError {
     })
 }
 
-/// The headers with the id of a request, its time, and the signature of `body`.
-pub(crate) fn identifying_headers(id: &str, secret: Option<&Secret>, body: &[u8]) -> HeaderMap {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_secs();
-    let always = [
-        ("idempotency-key", id.to_owned()),
-        ("webhook-id", id.to_owned()),
-        ("webhook-timestamp", now.to_string()),
-    ];
-    let signature = secret.map(|secret| ("webhook-signature", secret.sign(id, now, body)));
-    let header = |(name, value): (_, String)| {
-        let value = HeaderValue::try_from(value).expect("ids are plain text");
-        (HeaderName::from_static(name), value)
-    };
-    always.into_iter().chain(signature).map(header).collect()
-}
-
 /// An error with its causes, for people.
 pub fn explain(error: &dyn std::error::Error) -> String {
     let (mut why, mut cause) = (error.to_string(), error.source());
@@ -147,32 +191,23 @@ pub fn explain(error: &dyn std::error::Error) -> String {
     triumvir_participant::certificate::with_remedy(why)
 }
 
-/// The header for the user of a URL such as `http://user:password@host/`. `None` if it has none.
-fn user(uri: &Uri) -> Option<HeaderValue> {
-    let (user, _) = uri.authority()?.as_str().rsplit_once('@')?;
-    let (name, password) = user.split_once(':').unwrap_or((user, ""));
-    let decode = |text| percent_decode_str(text).collect::<Vec<u8>>();
-    let user = [decode(name), decode(password)].join(&b':');
-    let header = format!("Basic {}", BASE64_STANDARD.encode(user));
-    let mut header = HeaderValue::try_from(header).ok()?;
-    header.set_sensitive(true);
-    Some(header)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_user_of_a_url_is_sent_as_basic() {
-        let header = |url: &str| {
-            let header = user(&url.parse().unwrap());
-            header.map(|header| header.to_str().unwrap().to_owned())
-        };
         // The example of RFC 7617.
-        let aladdin = "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==".to_owned();
         let url = "http://Aladdin:open%20sesame@localhost/triumvir";
-        assert_eq!(header(url), Some(aladdin));
-        assert_eq!(header("http://localhost/a@b"), None);
+        let endpoint = Endpoint::new(url, Proofs::default(), REACH_MAX).unwrap();
+        let request = endpoint.http.post(endpoint.url).build().unwrap();
+        let aladdin = "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==";
+        assert_eq!(request.headers()[AUTHORIZATION], aladdin);
+    }
+
+    #[test]
+    fn a_port_that_is_too_high_is_refused() {
+        let parsed = parse("http://localhost:80800/");
+        assert!(matches!(parsed, Err(StartError::Url(_))));
     }
 }

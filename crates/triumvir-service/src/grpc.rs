@@ -27,8 +27,8 @@ use triumvir_wire::participant::prepare_response::Vote;
 use triumvir_wire::participant::{AbortRequest, CommitRequest, PrepareRequest};
 
 use crate::client::{Answer, Arrived, Call, Question, text};
-use crate::endpoint::{identifying_headers, is_local, wrong_url};
-use crate::{Secret, ServiceConfig, StartError, explain, tls};
+use crate::endpoint::{is_local, wrong_url};
+use crate::{Proofs, ServiceConfig, StartError, explain, tls};
 
 /// All calls wait behind a connection that is being opened, and a `prepare` should still get a second chance.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ type Channel = legacy::Client<BoxCloneSyncService<Uri, Stream, io::Error>, tonic
 pub(crate) struct Grpc {
     dialer: Dialer,
     channel: Mutex<Channel>,
-    secret: Option<Secret>,
+    proofs: Proofs,
     call_timeout: Duration,
 }
 
@@ -106,7 +106,7 @@ impl Grpc {
         Ok(Self {
             channel: dialer.channel().into(),
             dialer,
-            secret: config.secret.clone(),
+            proofs: config.proofs(),
             call_timeout: config.call_timeout,
         })
     }
@@ -140,12 +140,14 @@ impl Grpc {
 
     pub(crate) async fn ask(&self, question: &Question<'_>, mut headers: HeaderMap) -> Answer {
         let request = question.request.map_or("", RawValue::get).to_owned();
-        if let Some(secret) = &self.secret {
-            headers.extend(identifying_headers(
-                &question.id(),
-                Some(secret),
-                request.as_bytes(),
-            ));
+        if self.proofs.secret.is_some() || self.proofs.token.is_some() {
+            match self.proofs.headers(&question.id(), request.as_bytes()) {
+                Ok(proofs) => headers.extend(proofs),
+                Err(why) => {
+                    let arrived = Arrived::No;
+                    return Answer::Failed { why, arrived };
+                }
+            }
         }
         let mut head = Request::new(());
         *head.metadata_mut() = MetadataMap::from_headers(headers);

@@ -1,7 +1,6 @@
 //! Calls a service over HTTP.
 
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
@@ -9,7 +8,7 @@ use triumvir_participant::Refusal;
 use triumvir_wire::limits;
 
 use crate::client::{Answer, Arrived, Question, text};
-use crate::{Endpoint, explain};
+use crate::{Endpoint, NoAnswer};
 
 /// The body of a refusal. Each field may be missing.
 #[derive(Default, Deserialize)]
@@ -27,16 +26,19 @@ pub(crate) async fn ask(
 ) -> Answer {
     let body = serde_json::to_vec(question).expect("texts and JSON are JSON");
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    let (error, arrived) = match endpoint.post(&question.id(), headers, body).await {
-        Ok(response) => return read(response).await,
-        Err(error) if error.is_connect() => (error, Arrived::No),
-        Err(error) => (error, Arrived::Perhaps),
-    };
-    let why = explain(&error);
-    Answer::Failed { why, arrived }
+    match endpoint.post(&question.id(), headers, body).await {
+        Ok(response) => read(response.into()).await,
+        Err(NoAnswer { why, is_unsent }) => Answer::Failed {
+            why,
+            arrived: match is_unsent {
+                true => Arrived::No,
+                false => Arrived::Perhaps,
+            },
+        },
+    }
 }
 
-async fn read(response: Response<Incoming>) -> Answer {
+async fn read(response: Response<reqwest::Body>) -> Answer {
     let status = response.status();
     let body = Limited::new(response.into_body(), limits::PAYLOAD_BYTES_MAX);
     let body = match body.collect().await {

@@ -22,6 +22,7 @@ mod http;
 mod ledger;
 mod open;
 mod outage;
+mod renewed;
 mod resource;
 mod signature;
 mod stages;
@@ -31,6 +32,8 @@ mod tls;
 pub use config::Probe;
 pub use config::{ServiceConfig, StartError};
 #[doc(hidden)]
-pub use endpoint::{Endpoint, explain};
+pub use endpoint::{Endpoint, NoAnswer, Proofs, explain};
+#[doc(hidden)]
+pub use renewed::Token;
 pub use resource::Service;
 pub use signature::{Secret, SecretError};

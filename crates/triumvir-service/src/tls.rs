@@ -1,6 +1,8 @@
 //! The TLS settings of connections to a service.
 
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use hyper_rustls::ConfigBuilderExt as _;
 use rustls::crypto::{CryptoProvider, ring};
@@ -26,6 +28,23 @@ pub(crate) fn no_authorities() -> ClientConfig {
     builder()
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth()
+}
+
+/// Trusts the machine's authorities. Without encryption, only a proxy could need them, so the machine may have none.
+///
+/// An adapter with many receivers reads them once for all.
+pub(crate) fn for_http(is_encrypted: bool) -> Result<ClientConfig, StartError> {
+    const KEPT: Duration = Duration::from_secs(1);
+    static MACHINE: Mutex<Option<(Instant, ClientConfig)>> = Mutex::new(None);
+    let mut machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, config)) = machine.as_ref().filter(|(since, _)| since.elapsed() < KEPT) {
+        return Ok(config.clone());
+    }
+    match read(None) {
+        Ok(config) => Ok(machine.insert((Instant::now(), config)).1.clone()),
+        Err(_) if !is_encrypted => Ok(no_authorities()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Trusts `ca.crt` in `directory`, or else the machine's authorities. Shows `tls.crt`, if that is there.

@@ -1,16 +1,16 @@
-//! What `triumvir outbox` and the console share: the calls to a database's holder, and the words for its answers.
+//! What `triumvir outbox` and the console share: the calls to the holder of a database or a broker, and the words for its answers.
 
 use std::time::Duration;
 
 use triumvir_client::Link;
-use triumvir_wire::Failure;
 use triumvir_wire::limits::RESPONSE_BYTES_MAX;
 use triumvir_wire::v1::outbox_client::OutboxClient;
 use triumvir_wire::v1::{self, OutboxDestination, OutboxRow};
+use triumvir_wire::{Code, Failure};
 
 use crate::view;
 
-/// The holder of a database.
+/// The holder of a database, or of the adapter of a broker.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Holder {
@@ -39,51 +39,132 @@ impl Holder {
     /// The holder does not answer, or cannot read the table.
     pub async fn describe(
         &mut self,
-        request: v1::DescribeOutboxRequest,
+        mut request: v1::DescribeOutboxRequest,
     ) -> Result<Option<v1::DescribeOutboxResponse>, Failure> {
-        let request = self.timed(request);
-        match self.client.describe(request).await {
-            Ok(answer) => Ok(Some(answer.into_inner()).filter(|one| !one.destinations.is_empty())),
-            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-            Err(status) => Err(Failure::from_status(&status)),
+        let mut whole = match self.client.describe(self.timed(request.clone())).await {
+            Ok(answer) => answer.into_inner(),
+            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
+            Err(status) => return Err(Failure::from_status(&status)),
+        };
+        check_version(&whole, request.filter.as_ref())?;
+        while !whole.resume.is_empty() {
+            request.resume = std::mem::take(&mut whole.resume);
+            let answer = self.client.describe(self.timed(request.clone())).await;
+            let answer = answer.map_err(|status| Failure::from_status(&status))?;
+            let v1::DescribeOutboxResponse { rows, resume, .. } = answer.into_inner();
+            whole.rows.extend(rows);
+            whole.resume = resume;
         }
+        whole
+            .rows
+            .sort_by_key(|row| (row.destination.clone(), row.id));
+        whole
+            .rows
+            .dedup_by_key(|row| (row.destination.clone(), row.id));
+        let lists = whole
+            .rows
+            .chunk_by(|one, next| one.destination == next.destination);
+        let firsts = lists.flat_map(|rows| rows.iter().take(request.limit as usize));
+        whole.rows = firsts.cloned().collect();
+        Ok(Some(whole).filter(|one| !one.destinations.is_empty()))
     }
 
-    /// Drops bad rows if there is a reason, and otherwise retries them. `None` for `ids` means all bad rows, and an empty
-    /// `destination` all destinations. Returns the number of rows.
+    /// Retries or drops rows, in as many calls as that takes. Returns how many were changed, and how many were spared.
     ///
     /// # Errors
     ///
     /// The holder does not answer, or refuses.
     pub async fn repair(
         &mut self,
-        destination: String,
-        ids: Option<Vec<i64>>,
-        drop_because: Option<String>,
-    ) -> Result<u64, Failure> {
-        let request = self.timed(v1::RepairOutboxRequest {
-            destination,
-            all: ids.is_none(),
-            ids: ids.unwrap_or_default(),
-            drop: drop_because.is_some(),
-            because: drop_because.unwrap_or_default(),
-        });
-        match self.client.repair(request).await {
-            Ok(answer) => Ok(answer.into_inner().rows),
-            Err(status) => Err(Failure::from_status(&status)),
+        mut request: v1::RepairOutboxRequest,
+    ) -> Result<(u64, u64), Failure> {
+        if request.filter.is_some() {
+            // An earlier holder would ignore the filter. There are no rows to count for this destination.
+            self.describe(v1::DescribeOutboxRequest {
+                destination: "-".to_owned(),
+                filter: request.filter.clone(),
+                ..Default::default()
+            })
+            .await?;
         }
+        let (mut rows, mut spared) = (0, 0);
+        request.resume = Some(String::new());
+        loop {
+            let answer = self.client.repair(self.timed(request.clone())).await;
+            let answer = answer.map_err(|status| Failure::from_status(&status))?;
+            let answer = answer.into_inner();
+            (rows, spared) = (rows + answer.rows, spared + answer.spared);
+            if answer.resume.is_empty() {
+                return Ok((rows, spared));
+            }
+            request.resume = Some(answer.resume);
+        }
+    }
+}
+
+fn check_version(
+    answer: &v1::DescribeOutboxResponse,
+    filter: Option<&v1::OutboxFilter>,
+) -> Result<(), Failure> {
+    match filter {
+        Some(_) if !answer.has_filters => Err(Failure::new(
+            Code::UnsupportedVersion,
+            "the holder has an earlier version, which cannot select rows",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The name of a destination, or of the adapter that has these messages in its journal.
+#[doc(hidden)]
+#[must_use]
+pub fn place(name: &str, at_adapter: bool) -> String {
+    view::plain(name) + if at_adapter { " (adapter)" } else { "" }
+}
+
+/// Whether nothing is undelivered or wrong there.
+#[doc(hidden)]
+#[must_use]
+pub fn is_quiet(one: &OutboxDestination) -> bool {
+    one.ready + one.waiting + one.bad == 0 && one.trouble.is_empty()
+}
+
+/// How many rows wait for a receiver, and how many are bad. A number ends with `+` if counting has stopped.
+#[doc(hidden)]
+#[must_use]
+pub fn backlog(one: &v1::OutboxReceiver) -> [String; 2] {
+    [one.waiting, one.bad].map(|rows| view::grouped(rows) + if one.has_more { "+" } else { "" })
+}
+
+/// Receivers or keys on one line.
+#[doc(hidden)]
+#[must_use]
+pub fn list(all: &[String]) -> String {
+    view::plain(&all.join(", "))
+}
+
+/// What has become of a row, or what it waits for. `time` shows milliseconds.
+#[doc(hidden)]
+#[must_use]
+pub fn cause(row: &OutboxRow, time: impl Fn(u64) -> String) -> String {
+    match (row.sent_ago_millis, row.due_in_millis) {
+        (Some(millis), _) => format!("delivered {} ago", time(millis)),
+        (None, Some(millis)) => format!("due in {}", time(millis)),
+        (None, None) => view::plain(&row.error),
     }
 }
 
 /// The states of rows, each with their number. It ends with `+` if counting has stopped.
 #[doc(hidden)]
 #[must_use]
-pub fn counts(one: &OutboxDestination) -> [(&'static str, String); 3] {
+pub fn counts(one: &OutboxDestination) -> [(&'static str, String); 5] {
     let count = |rows| view::grouped(rows) + if rows < one.count_max { "" } else { "+" };
     [
         ("ready", count(one.ready)),
         ("bad", count(one.bad)),
         ("waiting", count(one.waiting)),
+        ("later", count(one.later)),
+        ("sent", count(one.sent)),
     ]
 }
 

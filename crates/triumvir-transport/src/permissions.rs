@@ -65,7 +65,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Sagas/Renew", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Heartbeat", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Advance", &[Client, Operator]),
-("/triumvir.v1.Sagas/StartAndClaim", &[Client, Operator]),
+    ("/triumvir.v1.Sagas/StartAndClaim", &[Client, Operator]),
     ("/triumvir.v1.Sagas/Abort", &[Client, Operator]),
 
     // Each participant only under its own name.
@@ -88,6 +88,8 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.PreparedWork/Settle", &[Operator]),
     ("/triumvir.v1.Outbox/Describe", &[Operator, Viewer]),
     ("/triumvir.v1.Outbox/Repair", &[Operator]),
+    ("/triumvir.v1.Deliveries/Terms", &[Client, Operator]),
+    ("/triumvir.v1.Deliveries/Deliver", &[Client, Operator]),
 
     // Each replica only under its own id.
     ("/triumvir.v1.Replication/Append", &[Replica]),

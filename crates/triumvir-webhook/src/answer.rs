@@ -4,7 +4,6 @@ use std::time::{Duration, SystemTime};
 
 use http_body_util::{BodyExt as _, Limited};
 use hyper::Response;
-use hyper::body::Incoming;
 use hyper::header::RETRY_AFTER;
 use tokio::time::timeout;
 use triumvir_messages::records::Undelivered;
@@ -14,7 +13,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_TIME_MAX: Duration = Duration::from_secs(1);
 const SHOWN_MAX: usize = 200;
 
-pub(crate) async fn read(response: Response<Incoming>) -> Result<(), Undelivered> {
+pub(crate) async fn read(response: Response<reqwest::Body>) -> Result<(), Undelivered> {
     let (head, body) = response.into_parts();
     let body = timeout(BODY_TIME_MAX, Limited::new(body, BODY_BYTES_MAX).collect());
     let body = body.await.ok().and_then(Result::ok);
@@ -32,7 +31,7 @@ pub(crate) async fn read(response: Response<Incoming>) -> Result<(), Undelivered
     let asked = asked.and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
     Err(match (asked, status.as_u16()) {
         (Some(time), _) => Undelivered::away(why).retry_after(time),
-        (None, 300..=399 | 401 | 408 | 410 | 429 | 502..=504) => Undelivered::away(why),
+        (None, 300..=399 | 401 | 407 | 408 | 429 | 502..=504) => Undelivered::away(why),
         (None, _) => Undelivered::refused(why),
     })
 }

@@ -117,6 +117,10 @@ pub const CARRIED_LEVEL: u32 = 14;
 #[doc(hidden)]
 pub const AHEAD_LEVEL: u32 = triumvir_protocol::sagas::AHEAD_LEVEL;
 
+/// The feature level since which the row of a webhook stays in its outbox. An earlier relay would send all of it again.
+#[doc(hidden)]
+pub const DELIVERY_LEVEL: u32 = 15;
+
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.
 fn is_successor() -> bool {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context as _, Error, ensure};
 use serde_json::{Value, json};
@@ -223,7 +224,7 @@ async fn in_mysql_any_uncommitted_row_holds_the_floor() -> anyhow::Result<()> {
     slow.run(&format!("begin; {}", insert("other", "{}")))
         .await?;
     quick.run(&insert("events", "{}")).await?;
-    let table = SqlTable(Mysql(Mutex::new(quick)));
+    let table = SqlTable::new(Mysql(Mutex::new(quick)), Duration::ZERO);
     let range = Range {
         at: "events",
         state: State::Ready,

@@ -130,6 +130,17 @@ pub trait JournalServer: Send + 'static {
         async { Ok(Vec::new()) }
     }
 
+    /// The participant and the key of each row in this part of all journals in the tables. Needs no lock.
+    #[doc(hidden)]
+    fn keys_of(
+        &self,
+        _: &mut Self::Connection,
+        part: &'static str,
+    ) -> impl Future<Output = Result<Vec<(String, String)>, String>> {
+        let _ = part;
+        async { Ok(Vec::new()) }
+    }
+
     /// Rolls back the work of a transaction whose abort is recorded. Needs no lock. Only called after
     /// [`Obstacle::Locked`].
     #[doc(hidden)]
@@ -154,6 +165,8 @@ pub struct Found {
     pub warning: Option<String>,
     /// Why applications cannot prepare work there.
     pub hindrance: Option<&'static str>,
+    /// Whether the server's settings or rights allow no prepared work at all.
+    pub cannot_prepare: bool,
     /// Why the journal cannot be used now. `header` is empty then.
     pub obstacle: Option<Obstacle>,
     /// The header of the journal.

@@ -11,13 +11,15 @@ use triumvir_wire::v1::{self, CopyFault, JournalAction};
 use super::dev::NEVER;
 use super::standby::Copy;
 use super::{Found, JournalServer, Lock, State};
-use crate::Cluster;
 use crate::database::Missed;
+use crate::{Cluster, outbox};
 
 /// How many transactions one answer lists.
 const PAGE: u32 = 50_000;
 /// For how long a permit counts.
 const PERMIT_FOR: Duration = Duration::from_secs(30);
+/// For how long the cluster refuses the journal of an outbox before that goes on by itself.
+const GO_ON_AFTER: Duration = Duration::from_secs(3);
 /// How long the cluster may take to record a loss.
 const REPORT_MAX: Duration = Duration::from_secs(5);
 /// How long an order waits to learn whether the cluster accepts the journal.
@@ -26,12 +28,15 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 const TRIES: u32 = 10;
 const TRY_EVERY: Duration = Duration::from_millis(100);
 
+/// The id and the number of a journal.
+pub(super) type JournalState = (Option<u128>, u64);
+
 /// What an operator has allowed this copy to do with one state of one journal.
 #[derive(Debug)]
 pub(super) struct Permit {
     action: JournalAction,
     server: String,
-    journal: (Option<u128>, u64),
+    journal: JournalState,
     until: Instant,
 }
 
@@ -105,16 +110,46 @@ impl<S: JournalServer> Copy<S> {
                     found.server,
                     "an operator has ordered a change of the journal"
                 );
-                self.permit.replace(Some(Permit {
-                    action,
-                    server: found.server,
-                    journal: (found.header.id, found.header.number),
-                    until: Instant::now() + PERMIT_FOR,
-                }));
-                self.is_permitted.notify_one();
+                self.allow(action, &found);
             }
         }
         Ok(answer)
+    }
+
+    fn allow(&self, action: JournalAction, found: &Found) {
+        self.permit.replace(Some(Permit {
+            action,
+            server: found.server.clone(),
+            journal: (found.header.id, found.header.number),
+            until: Instant::now() + PERMIT_FOR,
+        }));
+        self.is_permitted.notify_one();
+    }
+
+    /// Permits what `triumvir journal go-on` would, if the journal that has gone back serves only an outbox. Called with
+    /// the lock. It waits first, so that a copy which reaches the newest state is accepted instead.
+    pub(super) async fn go_on_alone(
+        &self,
+        connection: &mut S::Connection,
+        found: &Found,
+    ) -> Result<(), String> {
+        let state = (found.header.id, found.header.number);
+        let since = match self.gone_back.get() {
+            Some((earlier, since)) if earlier == state => since,
+            _ => Instant::now(),
+        };
+        self.gone_back.set(Some((state, since)));
+        if since.elapsed() < GO_ON_AFTER || found.has_moved() {
+            return Ok(());
+        }
+        let marks = self.server.keys_of(connection, outbox::ALONE).await?;
+        let name = &self.settings.participant.name;
+        if let Some(why) = outbox::goes_on(name, &marks, found.cannot_prepare) {
+            let reported = self.report_loss(why, Vec::new());
+            self.pinging(connection, reported).await??;
+            self.allow(JournalAction::GoOn, found);
+        }
+        Ok(())
     }
 
     async fn inspect(

@@ -19,7 +19,7 @@ use super::admission::Plan;
 use super::announce::{Contact, Notes};
 use super::checkup::Checkups;
 use super::dev::NEVER;
-use super::orders::Permit;
+use super::orders::{JournalState, Permit};
 use super::panics::Panics;
 use super::term::{End, Memory, Start};
 use super::{Host, JournalServer, Lock, Settings, Signs, State, next_tick};
@@ -64,6 +64,8 @@ pub(super) struct Copy<S: JournalServer> {
     /// What the holder showed when this copy last stood by.
     pub(super) holder: Cell<Signs>,
     pub(super) permit: RefCell<Option<Permit>>,
+    /// The last journal that was refused because it had gone back, and since when.
+    pub(super) gone_back: Cell<Option<(JournalState, Instant)>>,
     /// Notified when there is a new permit.
     pub(super) is_permitted: Notify,
     /// Keeps the port between the terms, so that its address stays the same. It refuses connections.
@@ -95,6 +97,7 @@ impl<S: JournalServer> Copy<S> {
             panics: Panics::default(),
             holder: Cell::default(),
             permit: RefCell::default(),
+            gone_back: Cell::default(),
             is_permitted: Notify::new(),
             port: None,
         })

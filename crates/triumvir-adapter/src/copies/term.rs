@@ -176,7 +176,11 @@ impl<S: JournalServer> Copy<S> {
         reach("copy::after-lock");
         let found = self.look(&mut connection).await?;
         let admission = self.admit(&found, is_witness, memory);
-        let admission = self.pinging(&mut connection, admission).await??;
+        let admission = self.pinging(&mut connection, admission).await?;
+        if let Err(End::Refused(CopyFault::JournalOld, _)) = &admission {
+            self.go_on_alone(&mut connection, &found).await?;
+        }
+        let admission = admission?;
         let (jobs, mut queue) = mpsc::unbounded_channel();
         let begun = self.begin(&mut connection, admission.plan, jobs, memory);
         let (mut term, header) = begun.await?;

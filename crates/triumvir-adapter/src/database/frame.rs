@@ -190,9 +190,15 @@ impl<S: Server, F: Clone> Frame<S, F> {
     ///
     /// It cannot be opened.
     #[doc(hidden)]
-    pub async fn querier(&self) -> Result<Lent<'_, S::Connection>, DatabaseError<S::Code>> {
+    pub async fn querier<Open>(
+        &self,
+        set_up: impl FnOnce(S::Connection) -> Open,
+    ) -> Result<Lent<'_, S::Connection>, DatabaseError<S::Code>>
+    where
+        Open: Future<Output = Result<S::Connection, DatabaseError<S::Code>>>,
+    {
         let session = self.session()?;
-        let open = S::connect(&session.facts);
+        let open = async { set_up(S::connect(&session.facts).await?).await };
         self.queries.take(session.number, open).await
     }
 

@@ -10,6 +10,12 @@ pub trait Queries: Send + Sync + 'static {
     /// The SQL that the database speaks.
     const DIALECT: Dialect;
 
+    /// Whether the server's settings or rights allow no prepared work at all.
+    #[doc(hidden)]
+    fn cannot_prepare(&self) -> bool {
+        false
+    }
+
     /// Runs the statements in `text`, and returns the rows of all of them. What they change is durable then.
     ///
     /// # Errors

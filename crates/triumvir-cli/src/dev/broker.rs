@@ -59,7 +59,14 @@ const BROKERS: [Broker; 6] = [
     },
     Broker {
         kind: "redis",
-        schemes: &["redis:", "rediss:", "valkey:", "valkeys:"],
+        schemes: &[
+            "redis:",
+            "rediss:",
+            "redis+sentinel:",
+            "rediss+sentinel:",
+            "valkey:",
+            "valkeys:",
+        ],
         port: 6379,
         condition: "the key orders.created must be a stream, or not exist",
         is_built: cfg!(feature = "redis"),

@@ -1,4 +1,6 @@
-//! Retries or drops bad rows of an outbox.
+//! Retries or drops rows of an outbox, or messages at an adapter.
+
+use triumvir_wire::v1::{OutboxFilter, RepairOutboxRequest};
 
 use super::{Entered, Form, NotDone};
 use crate::cards::{Card, Tone};
@@ -13,24 +15,40 @@ pub(crate) struct Repair {
     drops: bool,
     database: String,
     at: String,
-    /// `None` for all bad rows.
-    id: Option<i64>,
+    rows: Rows,
+    /// Only the messages to this receiver. Empty for all.
+    to: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Rows {
+    One(i64),
+    /// One that is delivered and kept.
+    Sent(i64),
+    Bad,
+    Undelivered,
 }
 
 impl Repair {
-    /// `path` is `DATABASE/DESTINATION/ID`, or ends with `all`.
+    /// `path` is `DATABASE/DESTINATION/ROWS`, perhaps with `/RECEIVER` behind it. `ROWS` is an id, `sent.ID`, `all` for the
+    /// bad ones, or `undelivered`.
     pub(super) fn find(path: &str, drops: bool) -> Option<Self> {
-        let (database, rest) = path.split_once('/')?;
-        let (at, rows) = rest.split_once('/')?;
+        let mut segments = path.splitn(4, '/');
+        let (database, at, rows) = (segments.next()?, segments.next()?, segments.next()?);
+        // For the holder, an empty name means all.
+        let named = |segment| name(segment).filter(|name| !name.is_empty());
+        let to = segments.next().map_or(Some(String::new()), named)?;
         Some(Self {
             drops,
             database: name(database)?,
-            // For the holder, an empty one means all destinations.
-            at: name(at).filter(|at| !at.is_empty())?,
-            id: match rows {
-                "all" => None,
-                id => Some(id.parse().ok()?),
+            at: named(at)?,
+            rows: match (rows, rows.strip_prefix("sent.")) {
+                ("all", _) => Rows::Bad,
+                ("undelivered", _) if !to.is_empty() => Rows::Undelivered,
+                (_, Some(id)) => Rows::Sent(id.parse().ok()?),
+                (id, None) => Rows::One(id.parse().ok()?),
             },
+            to,
         })
     }
 
@@ -43,28 +61,46 @@ impl Repair {
             true => (
                 Tone::Bad,
                 "Drop",
-                "A dropped row is deleted and never delivered, with all its messages. That cannot be taken back.",
+                "A dropped message is deleted and never delivered. That cannot be taken back.",
             ),
+            false if matches!(self.rows, Rows::Sent(_)) => {
+                (Tone::Wait, "Resend", "Its messages arrive a second time.")
+            }
             false => (
                 Tone::Wait,
                 "Retry",
                 "Nothing. If the cause is still there, a row becomes bad again.",
             ),
         };
-        let (rows, button, rest) = match self.id {
-            Some(id) => (
+        let (rows, button, rest) = match self.rows {
+            Rows::Sent(id) => (
+                format!("the row {id}"),
+                "it",
+                "It has no order with other rows.",
+            ),
+            Rows::Undelivered => (
+                "all undelivered messages".to_owned(),
+                "them",
+                "The messages to other receivers stay as they are.",
+            ),
+            Rows::One(id) => (
                 format!("the row {id}"),
                 "it",
                 "The rows that wait for it follow in order.",
             ),
-            None => (
+            Rows::Bad => (
                 "all bad rows".to_owned(),
                 "them",
                 "That includes rows which the list did not show. The rows that wait for them follow in order.",
             ),
         };
         let Self { database, at, .. } = self;
-        let heading = format!("{verb} {rows} for {at} in the outbox of {database}?");
+        let to = Some(&self.to).filter(|to| !to.is_empty());
+        let to = to.map(|to| format!(" to {to}")).unwrap_or_default();
+        let heading = match database == at {
+            true => format!("{verb} {rows}{to} at the adapter {at}?"),
+            false => format!("{verb} {rows}{to} for {at} in the outbox of {database}?"),
+        };
         let form = Form {
             lose: vec![lose.to_owned()],
             because: self.drops,
@@ -88,10 +124,32 @@ impl Repair {
         if because.as_deref() == Some("") {
             return Err("say why".to_owned().into());
         }
-        let (mut holder, ids) = (source.holder(database)?, self.id.map(|id| vec![id]));
-        match (holder.repair(self.at.clone(), ids, because).await?, self.id) {
-            (0, Some(id)) => Err(format!("the row {id} is gone, or is not bad").into()),
-            (0, None) => Err(format!("there are no bad rows for {}", self.at).into()),
+        let (state, id) = match self.rows {
+            Rows::One(id) => ("later,waiting,bad", Some(id)),
+            Rows::Sent(id) => ("sent", Some(id)),
+            Rows::Bad => ("bad", None),
+            Rows::Undelivered if self.drops => ("all", None),
+            Rows::Undelivered => ("waiting,bad", None),
+        };
+        let request = RepairOutboxRequest {
+            destination: self.at.clone(),
+            ids: id.into_iter().collect(),
+            all: id.is_none(),
+            drop: self.drops,
+            because: because.unwrap_or_default(),
+            state: state.to_owned(),
+            filter: (!self.to.is_empty()).then(|| OutboxFilter {
+                to: self.to.clone(),
+                ..OutboxFilter::default()
+            }),
+            resume: None,
+        };
+        match (source.holder(database)?.repair(request).await?, id) {
+            ((0, _), Some(id)) => Err(format!("the row {id} is gone, or is not bad").into()),
+            ((0, _), None) if state == "bad" => {
+                Err(format!("there are no bad rows for {}", self.at).into())
+            }
+            ((0, _), None) => Err(format!("there are no such messages to {}", self.to).into()),
             _ => Ok(()),
         }
     }

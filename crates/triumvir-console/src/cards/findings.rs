@@ -107,6 +107,7 @@ fn link(finding: &Finding) -> Option<(String, String)> {
         // Not `outbox-full`, which is about the adapter of a broker.
         "outbox-stalled"
         | "outbox-bad-rows"
+        | "outbox-unconfirmed"
         | "outbox-unknown-destination"
         | "outbox-unreadable" => (outboxes::path(name), "Open this outbox"),
         _ => {

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use serde::Deserialize;
 use triumvir_terminal::{outbox as say, view};
 use triumvir_wire::v1::{
-    DescribeOutboxRequest, DescribeOutboxResponse, OutboxDestination, OutboxRow,
+    DescribeOutboxRequest, DescribeOutboxResponse, OutboxDestination, OutboxFilter, OutboxRow,
 };
 
 use super::Frame;
@@ -16,6 +16,17 @@ use crate::words::segment;
 
 /// The kinds of participants that can have an outbox.
 const DATABASES: [&str; 2] = ["postgres", "mariadb"];
+/// The kinds whose adapters hold messages.
+const BROKERS: [&str; 6] = ["activemq", "kafka", "nats", "rabbitmq", "redis", "webhook"];
+/// The states that the filter offers, and their headings.
+const SHOWN: [(&str, &str); 6] = [
+    ("", "Bad and waiting rows"),
+    ("bad", "Bad rows"),
+    ("waiting", "Waiting rows"),
+    ("ready", "Ready rows"),
+    ("later", "Rows for later"),
+    ("sent", "Delivered rows"),
+];
 /// The rows that are listed for each destination.
 const ROWS: usize = 50;
 /// The characters that are shown of a part.
@@ -28,7 +39,59 @@ pub(crate) struct Selection {
     database: String,
     at: String,
     state: String,
+    to: String,
+    key: String,
     after: i64,
+}
+
+impl Selection {
+    fn is_search(&self) -> bool {
+        !self.to.is_empty() || !self.key.is_empty()
+    }
+
+    fn request(&self) -> DescribeOutboxRequest {
+        let is_known = |state: &str| SHOWN[1..].iter().any(|(word, _)| *word == state);
+        let state = match &*self.state {
+            state if is_known(state) => state,
+            _ if self.is_search() => "all,sent",
+            _ => "waiting,bad",
+        };
+        DescribeOutboxRequest {
+            destination: self.at.clone(),
+            state: state.to_owned(),
+            // One more says whether there is a next page.
+            limit: ROWS as u32 + 1,
+            after: self.after,
+            filter: self.is_search().then(|| OutboxFilter {
+                to: self.to.clone(),
+                key: Some(self.key.clone()).filter(|key| !key.is_empty()),
+                only_relayed: false,
+            }),
+            resume: String::new(),
+        }
+    }
+
+    /// The heading of the listed rows.
+    fn heading(&self) -> &'static str {
+        match SHOWN[1..].iter().find(|(word, _)| *word == self.state) {
+            Some((_, heading)) => heading,
+            None if self.is_search() => "Rows",
+            None => SHOWN[0].1,
+        }
+    }
+
+    /// What keeps the search on the next page.
+    fn query(&self) -> String {
+        format!("&to={}&key={}", segment(&self.to), segment(&self.key))
+    }
+
+    /// What follows the rows in the address of an action, so that it leaves other receivers alone.
+    fn receiver(&self) -> String {
+        match self.to.is_empty() {
+            true => String::new(),
+            false => format!("/{}", segment(&self.to)),
+        }
+    }
 }
 
 #[derive(Template)]
@@ -37,13 +100,13 @@ struct Page<'a> {
     frame: Frame,
     card: Card,
     outboxes: Vec<Outbox<'a>>,
-    /// That of the listed rows.
-    state: &'a str,
-    is_selected: bool,
+    selection: &'a Selection,
 }
 
 struct Outbox<'a> {
     database: &'a str,
+    /// Whether these are the messages in the journal of a broker's adapter.
+    is_adapter: bool,
     /// Empty if it cannot be read.
     described: DescribeOutboxResponse,
     /// Why it cannot be read.
@@ -61,23 +124,32 @@ pub(super) async fn page(
     selection: &Selection,
     frame: Frame,
 ) -> askama::Result<String> {
-    let mut states = ["waiting", "ready"].into_iter();
-    let state = states.find(|one| *one == selection.state).unwrap_or("bad");
-    let request = DescribeOutboxRequest {
-        destination: selection.at.clone(),
-        state: state.to_owned(),
-        // One more says whether there is a next page.
-        limit: ROWS as u32 + 1,
-        after: selection.after,
-    };
-    let mut asked = Vec::new();
-    for one in &look.participants {
-        let is_selected = selection.database.is_empty() || selection.database == one.name;
-        if is_selected && DATABASES.contains(&&*one.kind) {
-            asked.push(ask(source, one, request.clone()));
+    let (request, wanted) = (selection.request(), &selection.database);
+    let ask_all = async |kinds: &[&str], is_wanted: &(dyn Fn(&str) -> bool + Sync)| {
+        let mut asked = Vec::new();
+        for one in &look.participants {
+            if kinds.contains(&&*one.kind) && is_wanted(&one.name) {
+                asked.push(ask(source, one, request.clone()));
+            }
         }
-    }
-    let outboxes: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+    };
+    let is_selected = |name: &str| wanted.is_empty() || wanted == name;
+    let mut outboxes = ask_all(&DATABASES, &is_selected).await;
+    let is_related = |name: &str| {
+        let mut all = outboxes.iter().flat_map(|one| &one.described.destinations);
+        is_selected(name) || all.any(|one| one.name == name)
+    };
+    let mut adapters = ask_all(&BROKERS, &is_related).await;
+    adapters.retain(|one| {
+        let is_quiet = one.described.destinations.iter().all(say::is_quiet);
+        one.database == wanted || one.unread.is_some() || !is_quiet
+    });
+    outboxes.extend(adapters);
     let card = card(look, &outboxes, &selection.database);
     let frame = Frame {
         live: false,
@@ -87,8 +159,7 @@ pub(super) async fn page(
         frame,
         card,
         outboxes,
-        state,
-        is_selected: !selection.database.is_empty(),
+        selection,
     }
     .render()
 }
@@ -110,6 +181,7 @@ async fn ask<'a>(
     };
     Some(Outbox {
         database: &database.name,
+        is_adapter: BROKERS.contains(&&*database.kind),
         described,
         unread,
     })
@@ -118,7 +190,12 @@ async fn ask<'a>(
 /// It sums up the tables below it. Findings are some seconds older, and would contradict them after an action.
 fn card(look: &Look, outboxes: &[Outbox<'_>], selected: &str) -> Card {
     let all = || outboxes.iter().flat_map(|one| &one.described.destinations);
-    if let Some(one) = outboxes.iter().find(|one| one.unread.is_some()) {
+    let unread = |is_adapter| {
+        let mut unread = outboxes.iter().filter(|one| one.unread.is_some());
+        unread.find(|one| one.is_adapter == is_adapter)
+    };
+    let mut receivers = all().flat_map(|one| &one.receivers);
+    if let Some(one) = unread(false) {
         let heading = format!("The outbox of {} cannot be read", one.database);
         let rest = "If it has one, its rows stay in the table. The overview says what to do.";
         Card::new(Tone::Warn, heading).says("", rest)
@@ -128,6 +205,15 @@ fn card(look: &Look, outboxes: &[Outbox<'_>], selected: &str) -> Card {
     } else if let Some(one) = all().find(|one| !say::trouble(one).is_empty()) {
         let heading = format!("Rows for {} cannot be delivered", view::plain(&one.name));
         Card::new(Tone::Warn, heading).says("", "They stay in the table until the cause is gone.")
+    } else if let Some(one) = receivers.find(|one| !one.answer.is_empty()) {
+        let heading = format!("Messages to {} are not confirmed", view::plain(&one.name));
+        Card::new(Tone::Warn, heading).says("", "They wait, and are retried.")
+    } else if let Some(one) = unread(true) {
+        let heading = format!(
+            "The messages at the adapter {} cannot be read",
+            one.database
+        );
+        Card::new(Tone::Warn, heading).says("", "The overview says what to do.")
     } else if !outboxes.is_empty() {
         Card::new(Tone::Good, "None of these rows is bad")
     } else if look.cluster.is_empty() {
@@ -167,4 +253,8 @@ impl Outbox<'_> {
 
 fn part(row: &OutboxRow) -> String {
     say::part(row, PART_SHOWN)
+}
+
+fn cause(row: &OutboxRow) -> String {
+    say::cause(row, |millis| crate::cards::outside::ago(&millis))
 }

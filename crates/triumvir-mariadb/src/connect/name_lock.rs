@@ -24,8 +24,9 @@ const MYSQL_MIN: (u16, u16, u16) = (8, 0, 30);
 
 /// A server in a Galera cluster refuses `XA START` with this error number.
 const NOT_SUPPORTED: u16 = 1235;
+const DETACH: &str = "xa_detach_on_prepare";
 /// MySQL refuses `XA RECOVER` with this error number if the user lacks a right.
-const MAY_NOT_RECOVER: u16 = 1401;
+pub(crate) const MAY_NOT_RECOVER: u16 = 1401;
 
 /// A problem that an operator must fix. The adapter does not start, or stops.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -99,6 +100,14 @@ pub enum Problem {
 }
 
 impl Problem {
+    /// Whether an outbox works nevertheless. Its own tables are checked elsewhere.
+    pub(crate) fn is_only_of_xa(&self) -> bool {
+        match self {
+            Self::Durability { name, .. } => *name == DETACH,
+            problem => matches!(problem, Self::Engine(_) | Self::Recover(_)),
+        }
+    }
+
     /// The statement that mends it, if one is enough.
     pub(crate) fn statement(&self) -> Option<String> {
         match self {
@@ -121,6 +130,8 @@ pub struct Facts {
     server_id: u32,
     /// Whether the server was a replica of the one in the last session.
     pub(crate) has_failed_over: bool,
+    /// Why this term only relays the outbox, and takes part in no distributed transaction.
+    pub(crate) hindrance: Option<String>,
 }
 
 /// Who holds the lock.
@@ -142,6 +153,7 @@ impl Facts {
             store,
             server_id: 0,
             has_failed_over: false,
+            hindrance: None,
         }
     }
 
@@ -266,6 +278,7 @@ impl database::Server for NameLock {
             store,
             server_id,
             has_failed_over,
+            hindrance: None,
         })
     }
 
@@ -397,10 +410,7 @@ pub(crate) async fn problems(
     // MariaDB has no such setting, and always does it.
     if !version.contains("MariaDB") {
         let detach = connection.rows("SELECT @@global.xa_detach_on_prepare");
-        let (name, value) = (
-            "xa_detach_on_prepare",
-            detach.await?.pop().unwrap_or_default(),
-        );
+        let (name, value) = (DETACH, detach.await?.pop().unwrap_or_default());
         found.extend((value != 1).then_some(Problem::Durability { name, value }));
     }
     // The user sees only the tables on which it has rights.

@@ -50,7 +50,13 @@ impl Survey {
         let mut problems = Vec::new();
         let ended = name_lock::problems(&mut self.connection, needs.has_work, &mut problems).await;
         for problem in &problems {
-            self.add(problem);
+            match needs.outbox.is_some() && problem.is_only_of_xa() {
+                true => self.found.push(
+                    Lack::warning(format!("only the outbox works, because {problem}"))
+                        .mended_by(problem.statement()),
+                ),
+                false => self.add(problem),
+            }
         }
         ended?;
         self.found

@@ -37,6 +37,8 @@ pub struct Link {
     holder: Option<Holder>,
     /// What it has shown then.
     pub(super) shown: Signs,
+    /// See [`Facts::hindrance`](crate::connect::name_lock::Facts::hindrance).
+    pub(super) hindrance: Option<String>,
     /// The counter, once this copy is the holder.
     beats: u8,
     /// These three are the holder's, too.
@@ -76,6 +78,7 @@ impl Link {
             locks,
             holder: None,
             shown: Signs::default(),
+            hindrance: None,
             beats: 0,
             claim: Claim::Whole,
             flush: Flush(1, 1),

@@ -8,6 +8,11 @@ use crate::connect::connection::DatabaseError;
 
 const LOCK_WAIT_TIMEOUT: u16 = 1205;
 
+/// Only MariaDB 10.11 and later have this role.
+const PUBLIC: &str = "/*M!101100 SHOW GRANTS FOR PUBLIC */";
+const EXPOSED_WHY: &str = "PUBLIC may write triumvir_outbox, triumvir_participant or triumvir_journal, \
+    and so can send messages or change votes. Revoke that right";
+
 /// See [`JournalServer::look`](triumvir_adapter::copies::JournalServer::look).
 ///
 /// A replica that is promoted is another server, and nothing tells it from one with a dump. So only the name of the
@@ -25,8 +30,16 @@ pub(super) async fn look(link: &mut Link, tables: &Tables) -> Result<Found, Data
     let mut found = Found {
         place,
         server,
+        cannot_prepare: link.hindrance.is_some(),
         ..Found::default()
     };
+    let grants = match link.connection.rows::<String>(PUBLIC).await {
+        Err(DatabaseError::Refused { .. }) => Vec::new(),
+        grants => grants?,
+    };
+    if grants.iter().any(|grant| exposes(grant, &found.place)) {
+        found.warning = Some(EXPOSED_WHY.to_owned());
+    }
     if is_held {
         let query = format!(
             "SELECT state FROM information_schema.processlist \
@@ -46,4 +59,14 @@ pub(super) async fn look(link: &mut Link, tables: &Tables) -> Result<Found, Data
 
 pub(super) fn is_lock_timeout(error: &DatabaseError) -> bool {
     error.is(&LOCK_WAIT_TIMEOUT)
+}
+
+/// Whether a line of `SHOW GRANTS` allows writes to our tables in this database.
+fn exposes(grant: &str, database: &str) -> bool {
+    let (rights, on) = grant.split_once(" ON ").unwrap_or_default();
+    let mut writes = ["ALL PRIVILEGES", "INSERT", "UPDATE", "DELETE"].into_iter();
+    let on = on.replace(['`', '\\'], "");
+    let own = on.strip_prefix(database).unwrap_or_default();
+    writes.any(|right| rights.contains(right))
+        && (on.starts_with("*.*") || own.starts_with(".*") || own.starts_with(".triumvir_"))
 }

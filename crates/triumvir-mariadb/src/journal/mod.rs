@@ -26,10 +26,12 @@ use self::tables::{PACKET_MIN, Tables};
 use crate::StartError;
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name::{Claim, Name};
-use crate::connect::name_lock::{self, Facts, Problem};
+use crate::connect::name_lock::{self, Facts, MAY_NOT_RECOVER, Problem};
 use crate::connect::server::Server;
 use crate::finish::marker;
 use crate::xid::Xids;
+
+const ONLY_OUTBOX: &str = "the setting outbox_only allows nothing but the outbox";
 
 /// A MariaDB or MySQL database that holds the journal of a participant.
 #[derive(Debug)]
@@ -39,6 +41,9 @@ pub struct Journal {
     tables: Tables,
     /// Whether the database also has the participant's work.
     has_work: bool,
+    /// Whether the database is of use without XA, because it has an outbox, and whether the settings allow nothing else.
+    has_outbox: bool,
+    is_only_outbox: bool,
     /// Whether a server has passed the checks since this process began.
     was_accepted: AtomicBool,
 }
@@ -58,6 +63,8 @@ impl Journal {
             participant: participant.to_owned(),
             tables: Tables::of(participant),
             has_work: false,
+            has_outbox: false,
+            is_only_outbox: false,
             was_accepted: AtomicBool::new(false),
         })
     }
@@ -70,8 +77,32 @@ impl Journal {
         }
     }
 
-    async fn check(&self, connection: &mut Connection) -> Result<(), Missed<String>> {
-        match name_lock::inspect(connection, self.has_work).await? {
+    /// A database with an outbox is of use without XA.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_outbox(self, has_outbox: bool, is_only_outbox: bool) -> Self {
+        Self {
+            has_outbox,
+            is_only_outbox: has_outbox && is_only_outbox,
+            ..self
+        }
+    }
+
+    /// Returns why only the outbox can work there.
+    async fn check(&self, connection: &mut Connection) -> Result<Option<String>, Missed<String>> {
+        let has_work = self.has_work && !self.is_only_outbox;
+        let mut hindrance = self.is_only_outbox.then(|| ONLY_OUTBOX.to_owned());
+        match name_lock::inspect(connection, has_work).await? {
+            Some(problem)
+                if self.has_outbox
+                    && problem.is_only_of_xa()
+                    && !self.was_accepted.load(Relaxed) =>
+            {
+                if let Some(graver) = name_lock::inspect(connection, false).await? {
+                    return Err(Missed::Problem(graver.to_string()));
+                }
+                hindrance = Some(problem.to_string());
+            }
             // Prepared transactions can be finished nevertheless. The adapter refuses new ones that would not be durable.
             Some(problem @ (Problem::Durability { .. } | Problem::Engine(_)))
                 if self.has_work && self.was_accepted.load(Relaxed) =>
@@ -84,8 +115,8 @@ impl Journal {
         if let Some(lack) = small_packets(connection).await? {
             return Err(Missed::Problem(lack.message));
         }
-        self.was_accepted.store(true, Relaxed);
-        Ok(())
+        self.was_accepted.fetch_or(hindrance.is_none(), Relaxed);
+        Ok(hindrance)
     }
 }
 
@@ -109,9 +140,11 @@ impl JournalServer for Journal {
 
     async fn open(&self) -> Result<Link, Missed<String>> {
         let mut connection = self.server.connect().await?;
-        self.check(&mut connection).await?;
+        let hindrance = self.check(&mut connection).await?;
         let name = Name::of(&mut connection, &self.participant, self.has_work).await?;
-        Ok(Link::new(connection, Locks::of(name)).await?)
+        let mut link = Link::new(connection, Locks::of(name)).await?;
+        link.hindrance = hindrance;
+        Ok(link)
     }
 
     async fn close(&self, link: Link) {
@@ -140,7 +173,9 @@ impl JournalServer for Journal {
             link.call(String::new()).await?;
         }
         let (server, name) = (self.server.clone(), link.locks.name.clone());
-        Ok(Facts::of_term(server, name, store, term))
+        let mut facts = Facts::of_term(server, name, store, term);
+        facts.hindrance.clone_from(&link.hindrance);
+        Ok(facts)
     }
 
     async fn load(&self, link: &mut Link) -> Result<Stored, String> {
@@ -172,7 +207,19 @@ impl JournalServer for Journal {
     }
 
     async fn look(&self, link: &mut Link) -> Result<Found, String> {
+        if link.hindrance.is_some() && self.was_accepted.load(Relaxed) {
+            return Err("the server now allows XA transactions, so this copy starts again".into());
+        }
         look::look(link, &self.tables).await.map_err(reason)
+    }
+
+    async fn keys_of(
+        &self,
+        link: &mut Link,
+        part: &'static str,
+    ) -> Result<Vec<(String, String)>, String> {
+        let query = format!("SELECT name, `key` FROM triumvir_participant WHERE part = '{part}'");
+        link.connection.rows(&query).await.map_err(reason)
     }
 
     fn has_work(&self) -> bool {
@@ -215,7 +262,10 @@ impl JournalServer for Journal {
             return Ok(Vec::new());
         }
         let participant = self.participant.clone();
-        let txns = Xids { participant }.recover(&mut link.connection).await;
+        let txns = match (Xids { participant }).recover(&mut link.connection).await {
+            Err(error) if link.hindrance.is_some() && error.is(&MAY_NOT_RECOVER) => Ok(Vec::new()),
+            listed => listed,
+        };
         // Nothing needs to be rolled back early. In MariaDB, LOCK TABLES does not wait for prepared work. In MySQL, a dump
         // waits for it at `triumvir_branch`, whose name comes before those of the journal's tables.
         let work = |txn| PreparedWork {

@@ -14,7 +14,7 @@ use triumvir_wire::v1::WaitingSession;
 
 use crate::adapter::{Known, Listed, MariadbAdapter};
 use crate::connect::connection::{Connection, DatabaseError};
-use crate::connect::name_lock::{Facts, NameLock, Session};
+use crate::connect::name_lock::{Facts, MAY_NOT_RECOVER, NameLock, Session};
 use crate::directory::restored;
 use crate::finish::marker::{self, State};
 
@@ -47,7 +47,12 @@ impl Database for MariadbAdapter {
         session: &Session,
         connection: &mut Connection,
     ) -> Result<BTreeMap<String, Orphan>, DatabaseError> {
-        let mut txns = self.recover(connection).await?;
+        let mut txns = match self.recover(connection).await {
+            Err(error) if session.facts.hindrance.is_some() && error.is(&MAY_NOT_RECOVER) => {
+                Vec::new()
+            }
+            listed => listed?,
+        };
         if txns.is_empty() {
             return Ok(BTreeMap::new());
         }

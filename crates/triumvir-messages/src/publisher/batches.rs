@@ -70,7 +70,9 @@ impl<B: Broker> Publisher<B> {
             }
             if !members.is_empty() {
                 match self.store(connection, &last, &members).await? {
-                    Some(reached) => (stored, marks) = (members, reached),
+                    Some(reached) => {
+                        (stored, marks, last.confirmed) = (members, reached, last.receipt);
+                    }
                     None => last = last.closed(),
                 }
             } else if !is_open {
@@ -100,7 +102,7 @@ impl<B: Broker> Publisher<B> {
         let receipt = u64::try_from(now.as_micros())
             .unwrap_or(0)
             .max(last.receipt + 1);
-        LastBatch::new(receipt, self.place(connection), members)
+        last.next(receipt, self.place(connection), members)
     }
 
     fn place(&self, connection: &B::Connection) -> String {
@@ -191,6 +193,26 @@ impl<B: Broker> Publisher<B> {
         self.narrowing = Narrowing::default();
     }
 
+    /// Has the cluster record it if the broker has lost a batch that it had confirmed. The next batch would hide that.
+    pub(super) async fn report_loss(&self, connection: &B::Connection) -> Result<(), Ended> {
+        let (shared, confirmed) = (&self.shared, self.shared.journal.last_batch()?.confirmed);
+        if confirmed == 0 {
+            return Ok(());
+        }
+        let loss = self.patiently(connection, connection.loss(confirmed));
+        let Some(why) = loss.await? else {
+            return Ok(());
+        };
+        tracing::error!(why, "ALARM: the broker has lost confirmed messages");
+        let cluster = shared.cluster();
+        let cluster = cluster.map_err(|error| Ended::Lost(error.to_string()))?;
+        cluster.report_loss(&why, []).await;
+        let _outbox = shared.outbox.lock().await;
+        let mut last = shared.journal.last_batch()?;
+        last.confirmed = 0;
+        shared.confirm(Vec::new(), Vec::new(), Some(&last)).await
+    }
+
     /// Returns when no batch is in doubt: the broker has said what became of it, or an operator has decided.
     pub(super) async fn end_doubt(&mut self, connection: &Arc<B::Connection>) -> Result<(), Ended> {
         let (shared, mut asked) = (self.shared.clone(), None::<Instant>);
@@ -261,7 +283,10 @@ impl<B: Broker> Publisher<B> {
             ?found,
             "asked the broker about the batch in doubt"
         );
-        let failure = self.narrowing.unsure.take();
+        let (failure, mut closed) = (self.narrowing.unsure.take(), open.closed());
+        if *found == Found::Stored {
+            closed.confirmed = open.receipt;
+        }
         if *found == Found::Absent {
             self.shared.refused.remove(&members);
             if let Some(failure) = failure {
@@ -270,7 +295,7 @@ impl<B: Broker> Publisher<B> {
             members.clear();
         }
         self.shared
-            .confirm(members, Vec::new(), Some(&open.closed()))
+            .confirm(members, Vec::new(), Some(&closed))
             .await
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use triumvir_participant::StorageError;
 
@@ -35,6 +36,10 @@ impl Cursor {
         shared: &Shared<B>,
         max: usize,
     ) -> Result<Option<Vec<Waiting>>, StorageError> {
+        let has_dropped = shared.has_dropped.swap(false, Ordering::SeqCst);
+        if !shared.refused.take_retried().is_empty() || has_dropped {
+            self.retry.hurry();
+        }
         if self.retry.begins(self.next) {
             *self = Self {
                 retry: std::mem::take(&mut self.retry),
@@ -109,6 +114,7 @@ impl Cursor {
             "the broker, which refuses a message to {to}: {why}"
         ));
         shared.refused.add(one, reason.clone());
+        shared.refused.count_failure(one.number, why);
         shared.routes.doubt::<B>(to);
         self.retry.plan(shared.journal.end());
         reason

@@ -3,7 +3,6 @@
 
 mod batches;
 mod cursor;
-mod queue;
 mod receivers;
 mod removal;
 mod retry;
@@ -107,6 +106,7 @@ impl<B: Broker> Publisher<B> {
         )
         .await;
         let connection = Arc::new(connected.unwrap_or_else(|_| Err(silent()))?);
+        self.report_loss(&connection).await?;
         self.end_doubt(&connection).await?;
         match connection.has_receipts() {
             true => self.in_batches(&connection).await,

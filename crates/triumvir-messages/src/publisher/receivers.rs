@@ -5,24 +5,26 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
-use triumvir_participant::StorageError;
+use tokio::time::{Instant, sleep_until};
 
-use super::queue::Queue;
 use super::{Ended, Publisher, TICK};
+use crate::deliveries::attempt;
 use crate::journal::Waiting;
-use crate::records::{Broker, Connection, Undelivered, Value};
+use crate::records::{Broker, Connection, Undelivered};
 
 /// How many new messages are read at once.
 const READ_MAX: usize = 1000;
 
 /// A failure after which a message waits for less time is no alarm.
 const ALARM_FROM: Duration = Duration::from_secs(2);
+
+type Queue = crate::queue::Queue<u64>;
 
 /// By the name of their receiver.
 type Queues = HashMap<String, Queue>;
@@ -38,22 +40,33 @@ impl<B: Broker> Publisher<B> {
         self.announce(connection);
         shared.outage.end();
         let (mut queues, mut attempts, mut next) = (Queues::new(), JoinSet::new(), 0);
+        let (hasher, max) = (RandomState::new(), shared.config.in_flight_max);
         loop {
             let mut wake = Instant::now() + TICK;
-            for one in shared.journal.waiting(next, READ_MAX)? {
-                let key = one.message.key.as_ref().map(Value::as_bytes);
-                let queue = queues.entry(one.message.to.clone()).or_default();
-                queue.add(one.number, key);
+            let found = shared.journal.waiting(next, READ_MAX)?;
+            shared.backlog.add(&found);
+            for one in found {
+                let key = one.message.key.as_ref();
+                let key = key.map(|key| hasher.hash_one(key.as_bytes()));
+                let since = UNIX_EPOCH + Duration::from_millis(one.txn().millis());
                 // There may be more.
                 (next, wake) = (one.number + 1, Instant::now());
+                let queue = queues.entry(one.message.to).or_default();
+                queue.add(one.number, key, since);
             }
             let has_dropped = shared.has_dropped.swap(false, Ordering::SeqCst);
+            let retried = shared.refused.take_retried();
             for queue in queues.values_mut() {
                 if has_dropped {
-                    queue.forget_dropped(|number| !matches!(self.message(number), Ok(None)));
+                    queue.retain(|number| !matches!(shared.journal.message(number), Ok(None)));
+                }
+                for number in &retried {
+                    if queue.contains(*number) {
+                        queue.retry(*number);
+                    }
                 }
                 self.begin(connection, queue, &mut attempts).await?;
-                wake = queue.next_time().map_or(wake, |time| time.min(wake));
+                wake = queue.next_time(max).map_or(wake, |time| time.min(wake));
             }
             let failed: usize = queues.values().map(Queue::failed).sum();
             metrics::gauge!("triumvir_messages_refused").set(failed as f64);
@@ -66,14 +79,9 @@ impl<B: Broker> Publisher<B> {
             let others = std::iter::from_fn(|| attempts.try_join_next());
             let ended: Result<Vec<Attempt>, _> = std::iter::once(first).chain(others).collect();
             let ended = ended.map_err(|error| Ended::Lost(error.to_string()))?;
-            self.record(&mut queues, ended).await?;
+            self.record(&mut queues, ended, connection.retry_for())
+                .await?;
         }
-    }
-
-    /// `None` if an operator has dropped it.
-    fn message(&self, number: u64) -> Result<Option<Waiting>, StorageError> {
-        let found = self.shared.journal.waiting(number, 1)?.pop();
-        Ok(found.filter(|one| one.number == number))
     }
 
     /// Sends the messages that a receiver can get now.
@@ -85,40 +93,51 @@ impl<B: Broker> Publisher<B> {
     ) -> Result<(), Ended> {
         let time = self.shared.config.call_timeout;
         while let Some(number) = queue.take(self.shared.config.in_flight_max) {
-            let Some(one) = self.message(number)? else {
-                queue.end(number);
+            let Some(one) = self.shared.journal.message(number)? else {
+                queue.remove(number);
                 continue;
             };
             self.before_sending().await?;
             let connection = connection.clone();
             attempts.spawn(async move {
-                let answer = timeout(time, connection.deliver(&one.message)).await;
-                let silent = || Undelivered::away(format!("no answer within {time:?}"));
-                (one, answer.unwrap_or_else(|_| Err(silent())))
+                let answer = attempt(&*connection, &one.message, time).await;
+                (one, answer)
             });
         }
         Ok(())
     }
 
     /// Removes the delivered messages from the outbox, and lets the others rest.
-    async fn record(&self, queues: &mut Queues, attempts: Vec<Attempt>) -> Result<(), Ended> {
+    async fn record(
+        &self,
+        queues: &mut Queues,
+        attempts: Vec<Attempt>,
+        retry_for: Option<Duration>,
+    ) -> Result<(), Ended> {
         let shared = &self.shared;
         let _outbox = shared.outbox.lock().await;
         let mut delivered = Vec::new();
         for (one, answer) in attempts {
             let queue = queues.entry(one.message.to.clone()).or_default();
-            match (self.message(one.number)?.is_some(), answer) {
-                (false, _) => queue.end(one.number),
+            match (shared.journal.message(one.number)?.is_some(), answer) {
+                (false, _) => queue.remove(one.number),
                 (true, Ok(())) => {
-                    queue.end(one.number);
+                    queue.confirm(one.number);
                     delivered.push(one);
                 }
                 (true, Err(failure)) => {
+                    shared.refused.count_failure(one.number, &failure.why);
                     if queue.fail(one.number, &failure) >= ALARM_FROM {
-                        let (to, why) = (&one.message.to, failure.why);
+                        let (to, why) = (&one.message.to, &failure.why);
                         let waits_for = format!("{to}, which does not take a message: {why}");
                         shared.refused.add(&one, waits_for.into());
                         shared.refused.blame(&one, !failure.is_away);
+                    }
+                    for number in queue.overdue(one.number, retry_for) {
+                        queue.give_up(number);
+                        if let Some(over) = shared.journal.message(number)? {
+                            shared.refused.give_up(&over, &failure.why);
+                        }
                     }
                 }
             }

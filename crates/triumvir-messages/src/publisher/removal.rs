@@ -8,6 +8,7 @@ use super::{Ended, reach};
 use crate::Mark;
 use crate::journal::{LastBatch, Waiting};
 use crate::records::Broker;
+use crate::selection::ROWS_MAX;
 use crate::shared::{Doubt, Link, Shared};
 use crate::usage::Size;
 
@@ -52,6 +53,26 @@ impl<B: Broker> Shared<B> {
         Ok(true)
     }
 
+    /// Drops the messages with these numbers, because an operator says so. Returns how many were dropped, and how many
+    /// stay because they are in a batch in doubt. `None` if that is not known.
+    pub(crate) async fn drop_messages(&self, numbers: &[u64]) -> Option<(u64, u64)> {
+        let (mut dropped, mut spared) = (0, 0);
+        for some in numbers.chunks(ROWS_MAX) {
+            let _outbox = self.outbox.lock().await;
+            let (open, mut found) = (self.journal.last_batch().ok()?, Vec::new());
+            for number in some {
+                match self.journal.message(*number).ok()? {
+                    Some(one) if open.contains(&one) => spared += 1,
+                    one => found.extend(one),
+                }
+            }
+            dropped += found.len() as u64;
+            self.remove(found, Vec::new(), None).await.ok()?;
+            self.has_dropped.store(true, Ordering::SeqCst);
+        }
+        Some((dropped, spared))
+    }
+
     /// Removes confirmed messages from the outbox, and replaces the last batch.
     pub(super) async fn confirm(
         &self,
@@ -82,6 +103,7 @@ impl<B: Broker> Shared<B> {
         ended.iter().for_each(|one| size.add(one.size));
         self.usage.published(size);
         self.refused.remove(&ended);
+        self.backlog.remove(&ended);
         Ok(())
     }
 }

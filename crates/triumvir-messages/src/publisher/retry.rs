@@ -50,6 +50,11 @@ impl Retry {
         }
     }
 
+    /// Ends the pause.
+    pub(super) fn hurry(&mut self) {
+        (self.at, self.pass) = (self.at.map(|_| Instant::now()), None);
+    }
+
     /// The time until refused messages are tried again.
     pub(super) fn rest(&self) -> Duration {
         self.at.map_or(Duration::MAX, |at| at - Instant::now())

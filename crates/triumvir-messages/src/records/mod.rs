@@ -20,6 +20,7 @@ mod undelivered;
 use std::collections::HashSet;
 use std::fmt::Debug;
 use std::future::ready;
+use std::time::Duration;
 
 pub use triumvir_wire::document::publish::Value;
 
@@ -145,6 +146,33 @@ pub trait Connection: Debug + Send + Sync + 'static {
     /// place of [`send`](Self::send).
     fn has_receivers(&self) -> bool {
         false
+    }
+
+    /// How many receivers there are.
+    #[doc(hidden)]
+    fn receivers(&self) -> usize {
+        0
+    }
+
+    /// For how long a message is retried at its receiver. `None` for ever.
+    #[doc(hidden)]
+    fn retry_for(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Which of the broker's settings can lose confirmed messages that have taken these routes.
+    #[doc(hidden)]
+    fn caution(&self, _routes: &[String]) -> Option<String> {
+        None
+    }
+
+    /// Says so in a clause if the broker no longer has the batch with the receipt that it has `confirmed` last.
+    #[doc(hidden)]
+    fn loss(
+        &self,
+        _confirmed: u64,
+    ) -> impl Future<Output = Result<Option<String>, BrokerError>> + Send {
+        async { Ok(None) }
     }
 
     /// Gives a message to its receiver, and waits for the confirmation. Up to [`MessagesConfig::in_flight_max`] calls run at the

@@ -30,6 +30,13 @@ impl Undelivered {
         }
     }
 
+    /// The reason, for people.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn why(&self) -> &str {
+        &self.why
+    }
+
     /// The receiver asks to get nothing for this time.
     #[must_use]
     pub fn retry_after(self, time: Duration) -> Self {

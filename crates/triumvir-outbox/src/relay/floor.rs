@@ -52,6 +52,11 @@ impl Floor {
         self.value
     }
 
+    /// A row with this id has become ready.
+    pub(super) fn lower(&mut self, id: i64) {
+        self.value = self.value.min(id - 1);
+    }
+
     /// The highest id that was read.
     pub(super) fn seen(&self) -> i64 {
         self.seen

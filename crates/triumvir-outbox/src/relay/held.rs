@@ -10,18 +10,27 @@ use std::time::Duration;
 use tokio::time::Instant;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
+use crate::notes::storable;
 use crate::part;
 use crate::table::{Answer, Range, Row, State, Table, Tally};
 
 /// How often the bad rows are compared with the known ones, unless that takes more than one part in [`SHARE`] of the time.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 const SHARE: u32 = 20;
+/// The same while there are none.
+const COMPARE_NONE_EVERY: Duration = Duration::from_secs(10);
 /// The pause for postponed rows grows by this for each row that it has to mark again.
 const PAUSE_PER_ROW: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAGE: usize = 1000;
-/// How many characters of a cause are kept.
-const CAUSE_MAX: usize = 1000;
+
+/// The time from the look that `began` then to the next one.
+pub(crate) fn compare_pause(bad: Tally, began: Instant) -> Duration {
+    match bad.count {
+        0 => COMPARE_NONE_EVERY,
+        _ => COMPARE_EVERY.max(began.elapsed() * SHARE),
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Held {
@@ -30,6 +39,8 @@ pub(super) struct Held {
     /// For the hash of each key that must wait: the first row that has it, and the bad row for which that waits.
     keys: HashMap<u64, (i64, i64)>,
     hasher: RandomState,
+    /// The bad rows that are signals.
+    signals: HashSet<i64>,
     /// The rows that wait although no bad one is before them, since when, and for how long.
     postponed: Option<(HashSet<i64>, Instant, Duration)>,
     /// What is to be marked.
@@ -54,7 +65,7 @@ impl Held {
             let is_stray =
                 known.count == 0 && is_over.is_none() && table.tally(waiting, 1).await?.count > 0;
             if !is_stray && table.tally(bad, known.count + 1).await? == *known {
-                *due = began + COMPARE_EVERY.max(began.elapsed() * SHARE);
+                *due = began + compare_pause(*known, began);
                 return Ok(false);
             }
         }
@@ -67,6 +78,7 @@ impl Held {
             range.after = last.id;
             for row in &rows {
                 add(&mut tally, row.id);
+                self.signals.extend(part::is_signal(row).then_some(row.id));
                 self.hold(&self.hashes(row), row.id, row.id);
             }
         }
@@ -103,6 +115,15 @@ impl Held {
         read().map_err(|cause| self.refuse(row, &cause)).ok()
     }
 
+    /// The bad signal for which `row` would wait.
+    pub(super) fn bad_signal_before(&self, row: &Row) -> Option<i64> {
+        if self.signals.is_empty() {
+            return None;
+        }
+        let &(first, bad) = self.keys.get(self.hashes(row).first()?)?;
+        (first < row.id && self.signals.contains(&bad)).then_some(bad)
+    }
+
     /// Notes that the saga of `row` has no room for it now. Call [`Self::mark`] next.
     pub(super) fn postpone(&mut self, row: &Row) {
         self.hold(&self.hashes(row), row.id, row.id);
@@ -115,14 +136,8 @@ impl Held {
     /// Notes that `row` is bad. Call [`Self::mark`] next.
     pub(super) fn refuse(&mut self, row: &Row, cause: &str) {
         self.hold(&self.hashes(row), row.id, row.id);
-        // The database may have an encoding that lacks a character.
-        let escape = |letter: char| match letter {
-            ' '..='~' => letter.to_string(),
-            '…' => "...".to_owned(),
-            _ => letter.escape_default().to_string(),
-        };
-        let cause = cause.chars().take(CAUSE_MAX).map(escape).collect();
-        self.bad.push((row.id, Some(cause)));
+        self.signals.extend(part::is_signal(row).then_some(row.id));
+        self.bad.push((row.id, Some(storable(cause))));
     }
 
     /// Writes what was noted into the table.
@@ -135,7 +150,8 @@ impl Held {
         table.mark(at, (State::Ready, State::Bad), &bad).await?;
         let states = (State::Ready, State::Waiting);
         table.mark(at, states, &waiting).await?;
-        if let Some((tally, _)) = &mut known {
+        if let Some((tally, due)) = known.as_mut().filter(|_| !bad.is_empty()) {
+            *due = (*due).min(Instant::now() + COMPARE_EVERY);
             bad.iter().for_each(|(id, _)| add(tally, *id));
         }
         self.known = known;

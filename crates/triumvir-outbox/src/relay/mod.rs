@@ -1,13 +1,16 @@
-//! Delivers the rows of one destination, one batch after the other.
+//! Delivers the rows of one destination: one batch after the other, or through a [courier](crate::courier).
 
 mod finish;
 mod floor;
 mod held;
 mod messages;
+mod route;
 mod sagas;
+mod times;
+mod webhooks;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -15,15 +18,16 @@ use triumvir_client::{Code, CommitError, Transaction, TxnId, Wait, payload};
 use triumvir_participant::Writes;
 use triumvir_wire::document::publish::MESSAGES_MAX;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
-use triumvir_wire::versions::PLAN_LEVEL;
 
 use self::floor::Floor;
 use self::held::Held;
+pub(crate) use self::held::compare_pause;
 use self::messages::Refusals;
 use crate::Destination;
 use crate::batches::Batch;
+use crate::courier::Courier;
 use crate::resource::PART;
-use crate::shared::{Shared, lock, reach};
+use crate::shared::{Progress, Shared, lock, reach};
 use crate::table::{Answer, Row, Table};
 
 /// The pause after a batch, and what each of its rows adds. Under load, few large batches leave the database to the
@@ -36,11 +40,6 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// After so long without rows, the last batch leaves the journal by a write of its own.
 const CLEAR_AFTER: Duration = Duration::from_secs(1);
-
-/// The kinds of participants that are no brokers.
-const NO_BROKERS: [&str; 4] = ["postgres", "mariadb", "kv", "service"];
-/// The kinds of brokers whose messages have no keys.
-const WITHOUT_KEYS: [&str; 2] = ["nats", "rabbitmq"];
 
 struct Relay<T> {
     shared: Arc<Shared<T>>,
@@ -58,6 +57,13 @@ struct Relay<T> {
     /// The last transaction that the destination is known to have applied.
     applied: Option<TxnId>,
     last_row: Instant,
+    /// Set if the destination sends webhooks.
+    courier: Option<Courier>,
+    /// When to ask again whether it can do that without batches.
+    ask_again: Option<Instant>,
+    /// When the courier reads the table next, and when to look for rows whose time has come.
+    next_read: Instant,
+    next_wake: Instant,
 }
 
 /// Relays for as long as the term lasts. If `at` is no longer a destination, only finishes its last batch, and its claim.
@@ -74,6 +80,10 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         has_keys: None,
         applied: None,
         last_row: Instant::now(),
+        courier: None,
+        ask_again: None,
+        next_read: Instant::now(),
+        next_wake: Instant::now(),
     };
     let Some(progress) = shared.progress.get(&at) else {
         while relay.finish().await.is_err() {
@@ -86,14 +96,25 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
     relay.count(0);
     let mut retry = RETRY_MIN;
     loop {
-        let pause = match relay.round().await {
+        let turn = shared.turns[at.name()].lock().await;
+        let round = relay.round().await;
+        drop(turn);
+        match round {
             Ok(pause) => {
-                let mut progress = lock(progress);
-                if progress.trouble.take().is_some() {
+                let had_trouble = lock(progress).trouble.take().is_some();
+                if had_trouble {
                     tracing::info!(%at, "the outbox goes on");
                 }
-                (progress.floor, retry) = (relay.floor.value(), RETRY_MIN);
-                pause
+                (lock(progress).floor, retry) = (relay.floor.value(), RETRY_MIN);
+                let is_drained = shared.is_drained.load(Ordering::Relaxed);
+                match relay
+                    .courier
+                    .as_mut()
+                    .filter(|_| relay.has_keys.is_some() && !is_drained)
+                {
+                    Some(courier) => courier.rest(pause).await,
+                    None => sleep(pause).await,
+                }
             }
             Err(cause) => {
                 if lock(progress).fail(&cause) {
@@ -101,39 +122,74 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
                 }
                 relay.has_keys = None;
                 retry = (retry * 2).min(RETRY_MAX);
-                retry
+                sleep(retry).await;
             }
-        };
-        sleep(pause).await;
+        }
     }
 }
 
 impl<T: Table> Relay<T> {
-    /// Delivers one batch, if there are rows. Returns the pause before the next one.
+    /// Does the work that is due. Returns the pause before the next round.
     async fn round(&mut self) -> Answer<Duration> {
         self.finish().await?;
+        self.record_answers().await?;
         if self.shared.is_drained.load(Ordering::Relaxed) {
             return Ok(PAUSE_MAX);
         }
-        let (table, at) = (&self.shared.table, self.at.name());
-        self.shared.claim(at, &self.writes).await?;
-        if self.held.refresh(table, at).await? {
+        self.shared.claim(self.at.name(), &self.writes).await?;
+        let changed = self.progress().changed.take();
+        if let Some(retried) = changed {
+            (self.floor, self.held) = Default::default();
+            (self.courier.iter_mut()).for_each(|courier| courier.begin_anew(&retried));
+        }
+        if !self.has_route().await? {
+            return Ok(PAUSE_MAX);
+        }
+        self.wake().await?;
+        if self.last_row.elapsed() >= CLEAR_AFTER {
+            self.clear().await;
+        }
+        let pause = match self.courier.is_some() {
+            true => self.send_webhooks().await?,
+            false => self.batch().await?,
+        };
+        Ok(pause.min(self.next_wake.saturating_duration_since(Instant::now())))
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        lock(&self.shared.progress[&self.at])
+    }
+
+    /// The pause after a read that has found so many rows, and has left none.
+    fn pause(&self, rows: usize) -> Duration {
+        match rows {
+            0 => (self.last_row.elapsed() / 10).clamp(PAUSE, PAUSE_MAX),
+            _ => (PAUSE + PAUSE_PER_ROW * rows as u32).min(PAUSE_MAX),
+        }
+    }
+
+    /// Delivers one batch, if there are rows. Returns the pause before the next one.
+    async fn batch(&mut self) -> Answer<Duration> {
+        if self
+            .held
+            .refresh(&self.shared.table, self.at.name())
+            .await?
+        {
             (self.floor, self.refusals) = Default::default();
         }
-        let rows = self.floor.read(table, at, self.limit).await?;
+        let (rows, has_more) = self.read_due(self.limit).await?;
         if rows.is_empty() {
-            let idle = self.last_row.elapsed();
-            if idle >= CLEAR_AFTER {
-                self.clear().await;
-            }
-            return Ok((idle / 10).clamp(PAUSE, PAUSE_MAX));
+            return Ok(if has_more {
+                Duration::ZERO
+            } else {
+                self.pause(0)
+            });
         }
         // The adapter would take the rows, but the table holds more, and operators look for the backlog there.
-        if let Some(cause) = lock(&self.shared.progress[&self.at]).outage.clone() {
+        if let Some(cause) = self.progress().outage.clone() {
             return Err(format!("its broker takes no messages: {cause}"));
         }
         let bytes: usize = rows.iter().map(|row| row.bytes).sum();
-        let is_full = rows.len() == self.limit || bytes > PAYLOAD_BYTES_MAX / 4;
         self.limit = match bytes > PAYLOAD_BYTES_MAX / 2 {
             // The server would measure many more large rows than fit.
             true => 2 * rows.len(),
@@ -150,31 +206,10 @@ impl<T: Table> Relay<T> {
         };
         self.finish().await?;
         self.last_row = Instant::now();
-        Ok(match is_full || !is_complete {
+        Ok(match has_more || !is_complete {
             true => Duration::ZERO,
-            false => (PAUSE + PAUSE_PER_ROW * rows.len() as u32).min(PAUSE_MAX),
+            false => self.pause(rows.len()),
         })
-    }
-
-    /// Checks that the cluster and the destination can take a batch. Returns whether the destination carries keys.
-    async fn ask_cluster(&mut self) -> Answer<bool> {
-        let status = self.shared.client.newest_status().await;
-        let status = status.map_err(|failure| failure.to_string())?;
-        // The copy in a replica of an earlier release could not finish a batch.
-        if status.feature_level < PLAN_LEVEL {
-            return Err("not all replicas have a version that knows outboxes".to_owned());
-        }
-        let (at, mut all) = (self.at.name(), status.participants.iter());
-        let own = all.find(|one| one.name == at && !one.removed && !one.replaced);
-        let has_keys = match own.map(|one| &*one.kind) {
-            _ if self.at.saga().is_some() => true,
-            None => return Err(format!("the cluster has no participant {at}")),
-            Some(kind) if NO_BROKERS.contains(&kind) => {
-                return Err(format!("{at} is of the kind {kind}, and takes no messages"));
-            }
-            Some(kind) => !WITHOUT_KEYS.contains(&kind),
-        };
-        Ok(*self.has_keys.insert(has_keys))
     }
 
     /// Commits `transaction` under the id `txn`, together with the deletion of `rows`. Whatever this returns, only the

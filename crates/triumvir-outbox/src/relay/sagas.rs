@@ -8,7 +8,7 @@ use triumvir_client::{ApiError, Code, Reason, SagaSignal, State as TxnState};
 use triumvir_participant::Write;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
-use super::Relay;
+use super::{Held, Relay};
 use crate::batches::Batch;
 use crate::part::{self, SagaCall};
 use crate::table::{Answer, Range, Row, State, Table};
@@ -34,9 +34,16 @@ impl<T: Table> Relay<T> {
     /// Makes the calls of the first `rows`. Returns whether none of them is still ready.
     pub(super) async fn call_sagas(&mut self, kind: &str, rows: &[Row]) -> Answer<bool> {
         let (mut starts, mut signals, mut is_complete) = (Vec::new(), Vec::new(), true);
-        let mut sagas = HashSet::new();
+        let (mut sagas, mut early) = (HashSet::new(), Vec::new());
         for row in rows {
-            let Some(call) = self.held.admit(row, || part::saga_call(row, kind)) else {
+            // A signal that has come before the start is bad. The start passes it, and it is retried then.
+            let start = self.held.bad_signal_before(row).and_then(|signal| {
+                let call = part::saga_call(row, kind).ok();
+                call.filter(|call| call.signal.is_none())
+                    .inspect(|_| early.push((signal, None)))
+            });
+            let Some(call) = start.or_else(|| self.held.admit(row, || part::saga_call(row, kind)))
+            else {
                 continue;
             };
             // The calls for one saga keep their order.
@@ -50,6 +57,11 @@ impl<T: Table> Relay<T> {
         self.held.mark(&self.shared.table, self.at.name()).await?;
         let signalled = self.signal(&signals).await;
         self.start(kind, &starts).await.and(signalled)?;
+        if !early.is_empty() {
+            self.held = Held::default();
+            let (table, states) = (&self.shared.table, (State::Bad, State::Ready));
+            table.mark(self.at.name(), states, &early).await?;
+        }
         Ok(is_complete)
     }
 
@@ -67,7 +79,7 @@ impl<T: Table> Relay<T> {
             };
             range.after = last.id;
             let mut signals = Vec::new();
-            for row in &rows {
+            for row in rows.iter().filter(|row| row.is_due()) {
                 let call = self.held.admit(row, || part::saga_call(row, kind));
                 let first = call.filter(|call| earlier.insert(call.saga.clone()));
                 signals.extend(
@@ -152,7 +164,7 @@ impl<T: Table> Relay<T> {
         let batch = Batch::of(self.at.name(), sent.into_iter());
         let (at, ids, created) = (&batch.at, &batch.ids, batch.created());
         self.held.mark(&shared.table, at).await?;
-        shared.table.delete(at, &State::ALL, ids, created).await?;
+        shared.table.retire(at, ids, created).await?;
         self.count(ids.len());
         failure.map_or(Ok(()), |failure| Err(failure.to_string()))
     }

@@ -50,7 +50,7 @@ impl PostgresAdapter {
 
     /// Returns when the synchronous standby servers have all that was seen in `session` so far.
     pub(crate) async fn confirm(&self, session: &Session) -> Result<(), DatabaseError> {
-        let lent = self.frame.querier().await?;
+        let lent = self.querier().await?;
         if self.frame.session()?.number != session.number {
             return Err(DatabaseError::Unreachable(
                 "the connection was lost".to_owned(),

@@ -9,7 +9,7 @@ use triumvir_participant::tables::Header;
 use triumvir_wire::released::Symptom;
 
 use super::{quoted, tables};
-use crate::connect::cautions::{NO_FSYNC, READ_ONLY};
+use crate::connect::cautions::{EXPOSED, NO_FSYNC, READ_ONLY};
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::LOCK;
 use crate::name::Names;
@@ -97,7 +97,10 @@ async fn facts(
     let waits = client.query_typed_opt(&waits, &params);
     let waits = connection.run_as_login(waits).await?;
     let read = async {
-        let query = format!("{FACTS}, {}, {SCHEMAS}, {}", READ_ONLY.when, NO_FSYNC.when);
+        let query = format!(
+            "{FACTS}, {}, {SCHEMAS}, {}, {}, current_setting('max_prepared_transactions') = '0'",
+            READ_ONLY.when, NO_FSYNC.when, EXPOSED.when
+        );
         let facts = client.query_typed_one(&query, &[]).await?;
         let waits = match waits {
             Some(row) => Some(stall(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)),
@@ -110,9 +113,13 @@ async fn facts(
         let found = Found {
             place: facts.try_get(0)?,
             server: facts.try_get(1)?,
-            warning: facts
-                .try_get::<_, bool>(5)?
-                .then(|| NO_FSYNC.why.to_owned()),
+            warning: [
+                (facts.try_get(5)?, NO_FSYNC.why),
+                (facts.try_get(6)?, EXPOSED.why),
+            ]
+            .into_iter()
+            .find_map(|(is_so, why): (bool, _)| is_so.then(|| why.to_owned())),
+            cannot_prepare: facts.try_get(7)?,
             hindrance: hindrances
                 .into_iter()
                 .find_map(|(is_so, why): (bool, _)| is_so.then_some(why)),

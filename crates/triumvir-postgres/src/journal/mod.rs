@@ -281,6 +281,20 @@ impl JournalServer for Journal {
         self.has_work
     }
 
+    async fn keys_of(
+        &self,
+        link: &mut Link,
+        part: &'static str,
+    ) -> Result<Vec<(String, String)>, String> {
+        let query = "select name, encode(key, 'escape') from triumvir_participant where part = $1";
+        let read = async {
+            let rows = link.connection.client.query(query, &[&part]).await?;
+            let pair = |row: &tokio_postgres::Row| Ok((row.try_get(0)?, row.try_get(1)?));
+            rows.iter().map(pair).collect()
+        };
+        link.connection.run(read).await.map_err(reason)
+    }
+
     async fn show(&self, link: &mut Link, before: Signs, signs: Signs) -> Result<(), String> {
         let prefix = self.name_lock.names.prefix();
         for (key, before, now) in [

@@ -94,6 +94,7 @@ impl Rows {
             created: *id,
             bytes: row.part.len(),
             part: row.part.clone().into_bytes(),
+            ..Row::default()
         });
         let passed = match self.has_snapshot && range.state == State::Ready {
             true => contents.deleted.range(range.after + 1..).count(),

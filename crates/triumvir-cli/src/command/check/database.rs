@@ -42,7 +42,11 @@ async fn ask<S: Session>(recipe: &Recipe) -> Vec<Lack> {
     };
     let relay = async {
         needs.outbox?;
-        Some(SqlTable(S::open(needs).await?).lacks().await)
+        Some(
+            SqlTable::new(S::open(needs).await?, recipe.around.outbox.keep)
+                .lacks()
+                .await,
+        )
     };
     let (adapter, relay) = tokio::join!(S::lacks(needs), relay);
     [adapter, relay.unwrap_or_default()].concat()

@@ -104,7 +104,7 @@ fn own(recipe: &Recipe, running: bool) -> Vec<Lack> {
 
 /// The destinations of the outbox that run apart, or are misspelt.
 fn not_hosted<'a>(recipe: &'a Recipe, recipes: &'a Recipes) -> impl Iterator<Item = &'a String> {
-    recipe.around.outbox.iter().filter(|name| {
+    recipe.around.outbox.destinations.iter().filter(|name| {
         name.parse()
             .is_ok_and(|to: Destination| to.saga().is_none())
             && !recipes.contains_key(*name)

@@ -89,7 +89,15 @@ impl Present {
     pub(super) fn dropped(&self, name: &str, recipe: &Recipe) -> Vec<Lack> {
         let installed = self.installed.as_ref().filter(|_| self.status.is_some());
         let mut gone = installed.map(|file| file.outbox(name)).unwrap_or_default();
-        gone.retain(|to| !self.is_drained(to) && !recipe.around.outbox.iter().any(|one| one == to));
+        gone.retain(|to| {
+            !self.is_drained(to)
+                && !recipe
+                    .around
+                    .outbox
+                    .destinations
+                    .iter()
+                    .any(|one| one == to)
+        });
         let lack = |to| {
             Lack::new(format!(
                 "the outbox no longer has the destination {to}, so new rows for it would not be delivered"

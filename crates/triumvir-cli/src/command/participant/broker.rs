@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use triumvir_adapter::copies;
 use triumvir_messages::records::Broker;
 use triumvir_messages::{Messages, MessagesConfig, read_user};
-use triumvir_participant::{Config, DataFolder, Runtime};
+use triumvir_participant::{Builder, Config, DataFolder, Runtime};
 
 use super::copy::Surroundings;
 use super::hosted::{Hostable, Table};
@@ -51,6 +51,11 @@ pub(crate) trait OwnSettings: Clone + Send + Sync + 'static {
     /// Whether `url` must be set.
     fn needs_url(&self) -> bool {
         true
+    }
+
+    /// These settings for a broker that must know the time for its answers.
+    fn with_call_timeout(&self, _: Duration) -> Self {
+        self.clone()
     }
 
     /// The broker's defaults for the settings that all brokers have.
@@ -128,6 +133,10 @@ impl<Own: OwnSettings> BrokerExtra<Own> {
         }
     }
 
+    fn own(&self) -> Own {
+        self.own.with_call_timeout(self.call_timeout)
+    }
+
     fn limits(&self) -> MessagesConfig {
         MessagesConfig {
             outbox_bytes_max: self.outbox_bytes_max,
@@ -176,11 +185,21 @@ pub(crate) async fn run<A: Adapter>(
     let folder = DataFolder::open(&config).map_err(start_failure)?;
     let messages = Messages::open(&config, &folder, extra.limits(), broker);
     let messages = messages.map_err(|error| Failure::usage(error.to_string()))?;
-    let runtime = Runtime::builder(config, folder, messages)
+    let runtime = builder(config, folder, messages)
         .serve(running.support.clone())
         .serve(allow_chaos::service());
     let runtime = runtime.build().await.map_err(start_failure)?;
     running.until_signal(runtime, std::future::pending()).await
+}
+
+fn builder<B: Broker>(
+    config: Config,
+    folder: DataFolder,
+    messages: Messages<B>,
+) -> Builder<Messages<B>> {
+    let (outbox, deliveries) = messages.services();
+    let runtime = Runtime::builder(config, folder, messages);
+    runtime.serve(outbox).serve(deliveries)
 }
 
 pub(super) const fn hostable<A: Adapter>() -> Hostable {
@@ -205,7 +224,7 @@ fn open_first<A: Adapter>(extra: &A::Extra, name: &str) -> Result<A::Broker, Fai
     if let Some(file) = &extra.user_file {
         read_user(file).map_err(|error| Failure::usage(error.to_string()))?;
     }
-    A::open(&extra.url, extra.user_file.clone(), name, &extra.own).map_err(Failure::usage)
+    A::open(&extra.url, extra.user_file.clone(), name, &extra.own()).map_err(Failure::usage)
 }
 
 fn recipe<A: Adapter>(mut around: Surroundings, extra: A::Extra) -> anyhow::Result<Recipe> {
@@ -223,15 +242,17 @@ fn recipe<A: Adapter>(mut around: Surroundings, extra: A::Extra) -> anyhow::Resu
     around.host = store_check::add(around.host, runtime.clone(), log_in);
     around.settings.survives = triumvir_messages::survives;
     let (journal, call_timeout) = (extra.journal.clone(), extra.call_timeout);
-    let adapter = move |config: &mut Config, folder: &DataFolder| {
+    let adapter = move |config: Config, folder: DataFolder| {
         let _entered = runtime.enter();
         let broker = A::open(
             &extra.url,
             extra.user_file.clone(),
             &config.name,
-            &extra.own,
+            &extra.own(),
         )?;
-        Messages::open(config, folder, extra.limits(), broker).map_err(|error| error.to_string())
+        let messages = Messages::open(&config, &folder, extra.limits(), broker);
+        let messages = messages.map_err(|error| error.to_string())?;
+        Ok(builder(config, folder, messages))
     };
     Ok(journal::recipe(around, &journal, call_timeout, adapter))
 }

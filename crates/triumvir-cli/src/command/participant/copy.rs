@@ -9,6 +9,7 @@ use triumvir_participant::{Builder, Config, Resource};
 use triumvir_wire::SupportService;
 use triumvir_wire::v1::support_server::SupportServer;
 
+use super::outbox::Outbox;
 use super::reload::Copies;
 use super::{Running, labels};
 use crate::allow_chaos;
@@ -33,8 +34,7 @@ pub(crate) struct Surroundings {
     pub(crate) settings: copies::Settings,
     pub(crate) host: Arc<dyn Host>,
     pub(crate) services: Services,
-    /// The destinations of the database's outbox.
-    pub(crate) outbox: Vec<String>,
+    pub(crate) outbox: Outbox,
 }
 
 /// The services of the process, which the holder serves on the participant's port.
@@ -68,7 +68,7 @@ impl Running {
                 dev: None,
             },
             services: Services(self.support.clone()),
-            outbox: Vec::new(),
+            outbox: Outbox::default(),
         })?;
         let problem = async {
             let has_begun = |state: &State| {

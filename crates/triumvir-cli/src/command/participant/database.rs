@@ -11,6 +11,7 @@ use triumvir_adapter::database::{Command, Queries};
 use triumvir_participant::{Config, DataFolder, Runtime};
 
 use super::copy::{self, Surroundings};
+use super::outbox::Outbox;
 use super::reload::{Copies, Recipe, url_of};
 use super::{Running, derive, first_connection_max, outbox, start_failure};
 use crate::allow_chaos;
@@ -29,7 +30,7 @@ pub(super) trait Common: Clone + Send + Sync + 'static {
     fn call_timeout(&self) -> Duration;
     fn journal(&self) -> Place;
     fn takeover_after(&self) -> Duration;
-    fn outbox(&self) -> &[String];
+    fn outbox(&self) -> Outbox;
 }
 
 /// Where the journal of a database's adapter is.
@@ -40,6 +41,11 @@ pub(crate) enum Place {
     Directory,
     Database,
 }
+
+pub(super) const OUTBOX_KEEP: &str = "For how long the delivered rows of an outbox stay in its table, which \
+    `triumvir outbox migration` must have extended";
+pub(super) const OUTBOX_ONLY: &str = "A database with an outbox refuses distributed transactions, and goes on by itself \
+    after it has lost writes";
 
 /// The settings of [`Common::journal`], [`Common::takeover_after`] and [`Common::outbox`].
 pub(super) const JOURNAL_KEYS: &[Key] = &[
@@ -58,6 +64,8 @@ pub(super) const JOURNAL_KEYS: &[Key] = &[
         "With --journal database: relay the rows of the table triumvir_outbox to these destinations. Each is the name of a \
          broker's participant, or saga.KIND",
     ),
+    Key::new("outbox_keep", Kind::Time, "TIME", OUTBOX_KEEP),
+    Key::new("outbox_only", Kind::Switch, "BOOL", OUTBOX_ONLY),
 ];
 
 /// Starts a copy of the adapter that `adapter` makes in each term.
@@ -79,7 +87,12 @@ pub(super) fn start_copy<S: JournalServer, A: Command + Queries, E: std::error::
                           facts,
                       }| {
         let adapter = adapter(&config, &folder, facts).map_err(|error| error.to_string())?;
-        let builder = outbox::builder(config, folder, adapter.clone(), &outbox)?;
+        let builder = outbox::builder(
+            config,
+            folder,
+            adapter.clone(),
+            (&outbox, around.outbox.keep),
+        )?;
         Ok(around.services.add_to(builder.serve(adapter.service())))
     };
     copies::Running::start(around.settings, journal, around.host, build).map_err(start_failure)
@@ -125,7 +138,7 @@ where
     if extra.journal() == Place::Database {
         let takeover_after = extra.takeover_after();
         let start = |mut around: Surroundings| {
-            around.outbox = extra.outbox().to_vec();
+            around.outbox = extra.outbox();
             Copies::apart(Recipe {
                 around,
                 url: extra.url().to_owned(),

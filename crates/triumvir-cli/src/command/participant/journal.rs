@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use triumvir_adapter::copies::{self, JournalServer, Term};
-use triumvir_participant::{Config, DataFolder, Resource, Runtime};
+use triumvir_participant::{Builder, Config, DataFolder, Resource};
 use triumvir_postgres::PostgresConfig;
 
 use super::copy::{self, Surroundings};
@@ -30,12 +30,12 @@ pub(super) const KEYS: &[Key] = &[
     copy::TAKEOVER_AFTER,
 ];
 
-/// The recipe of a copy whose journal is in the database at `url`. In each term, `adapter` makes its resource.
+/// The recipe of a copy whose journal is in the database at `url`. In each term, `adapter` makes its runtime.
 pub(super) fn recipe<R: Resource>(
     around: Surroundings,
     url: &str,
     call_timeout: Duration,
-    adapter: impl Fn(&mut Config, &DataFolder) -> Result<R, String> + Send + Sync + 'static,
+    adapter: impl Fn(Config, DataFolder) -> Result<Builder<R>, String> + Send + Sync + 'static,
 ) -> Recipe {
     // A short timeout for a broker or a service must not end terms.
     let call_timeout = call_timeout.max(PostgresConfig::default().call_timeout);
@@ -62,7 +62,7 @@ fn start_at<R: Resource>(
     around: Surroundings,
     url: &str,
     call_timeout: Duration,
-    adapter: impl Fn(&mut Config, &DataFolder) -> Result<R, String> + Send + Sync + 'static,
+    adapter: impl Fn(Config, DataFolder) -> Result<Builder<R>, String> + Send + Sync + 'static,
 ) -> anyhow::Result<copies::Running> {
     let name = &around.settings.participant.name;
     match url.split_once("://") {
@@ -88,15 +88,10 @@ fn start_at<R: Resource>(
 fn start_on<S: JournalServer, R: Resource>(
     around: Surroundings,
     journal: Result<S, impl Display>,
-    adapter: impl Fn(&mut Config, &DataFolder) -> Result<R, String> + Send + Sync + 'static,
+    adapter: impl Fn(Config, DataFolder) -> Result<Builder<R>, String> + Send + Sync + 'static,
 ) -> anyhow::Result<copies::Running> {
     let journal = journal.map_err(|error| Failure::usage(format!("journal: {error}")))?;
-    let build = move |term: Term<S::Facts>| {
-        let (mut config, folder) = (term.config, term.folder);
-        let resource = adapter(&mut config, &folder)?;
-        Ok(around
-            .services
-            .add_to(Runtime::builder(config, folder, resource)))
-    };
+    let build =
+        move |term: Term<S::Facts>| Ok(around.services.add_to(adapter(term.config, term.folder)?));
     copies::Running::start(around.settings, journal, around.host, build).map_err(start_failure)
 }

@@ -13,6 +13,7 @@ use triumvir_participant::Config;
 use super::RUNTIME_KEYS;
 use super::copy::Surroundings;
 use super::database::{self, Common, JOURNAL_KEYS, Place};
+use super::outbox::Outbox;
 use crate::failure::Failure;
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
@@ -55,6 +56,9 @@ pub(crate) struct MariadbExtra {
     journal: Place,
     outbox: Vec<String>,
     #[serde(with = "humantime_serde")]
+    outbox_keep: Duration,
+    outbox_only: bool,
+    #[serde(with = "humantime_serde")]
     takeover_after: Duration,
     connections: usize,
     #[serde(with = "humantime_serde")]
@@ -77,6 +81,8 @@ impl Default for MariadbExtra {
             http_listen: None,
             journal: Place::default(),
             outbox: Vec::new(),
+            outbox_keep: Duration::ZERO,
+            outbox_only: false,
             takeover_after: copies::TAKEOVER_AFTER,
             url,
             connections,
@@ -131,8 +137,12 @@ impl Common for MariadbExtra {
         self.takeover_after
     }
 
-    fn outbox(&self) -> &[String] {
-        &self.outbox
+    fn outbox(&self) -> Outbox {
+        Outbox {
+            destinations: self.outbox.clone(),
+            keep: self.outbox_keep,
+            is_only: self.outbox_only,
+        }
     }
 }
 
@@ -183,6 +193,8 @@ pub(crate) fn start_copy(
 ) -> anyhow::Result<copies::Running> {
     check_connections(database.connections)?;
     let journal = Mariadb::journal(&around.settings.participant.name, &database);
+    let (has_outbox, is_only) = (!around.outbox.is_empty(), around.outbox.is_only);
+    let journal = journal.map(|journal| journal.with_outbox(has_outbox, is_only));
     database::start_copy(around, journal, move |config, folder, facts| {
         Mariadb::in_term(config, folder, facts, &database, orphan_after)
     })

@@ -1,5 +1,7 @@
 //! Adds the relay of an outbox to the copy of a database's adapter.
 
+use std::time::Duration;
+
 use triumvir_adapter::database::{Command, Queries};
 use triumvir_certificates::CERTIFICATE;
 use triumvir_client::Credentials;
@@ -12,12 +14,29 @@ use triumvir_transport::{Identity, Role};
 use crate::failure::Failure;
 use crate::globals::unusable_certificate;
 
-/// The settings of the outbox of `participant`.
+/// The settings of a database that concern its outbox.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outbox {
+    pub(crate) destinations: Vec<String>,
+    /// For how long delivered rows are kept.
+    pub(crate) keep: Duration,
+    /// Whether the database takes part in nothing else.
+    pub(crate) is_only: bool,
+}
+
+impl Outbox {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.destinations.is_empty()
+    }
+}
+
+/// The settings of the relay of `participant`.
 ///
 /// # Errors
 ///
 /// A destination is invalid, or the relay has no certificate.
-pub(super) fn config(participant: &Config, names: &[String]) -> Result<OutboxConfig, Failure> {
+pub(super) fn config(participant: &Config, outbox: &Outbox) -> Result<OutboxConfig, Failure> {
+    let names = &outbox.destinations;
     let destinations: Result<Vec<_>, String> = names.iter().map(|name| name.parse()).collect();
     let destinations = destinations.map_err(|why| Failure::usage(format!("outbox: {why}")))?;
     let name = &participant.name;
@@ -25,19 +44,24 @@ pub(super) fn config(participant: &Config, names: &[String]) -> Result<OutboxCon
         let message = format!("outbox: {name} cannot be its own destination");
         return Err(Failure::usage(message));
     }
+    Ok(OutboxConfig {
+        destinations,
+        credentials: credentials(participant, names)?,
+        keeps: !outbox.keep.is_zero() && !outbox.is_empty(),
+        is_alone: outbox.is_only && !outbox.is_empty(),
+        cannot_prepare: false,
+    })
+}
+
+/// Those of the client as which the relay works.
+fn credentials(participant: &Config, names: &[String]) -> Result<Credentials, Failure> {
+    let name = &participant.name;
     let Some(tls) = participant.tls.as_ref().filter(|_| !names.is_empty()) else {
-        return Ok(OutboxConfig {
-            destinations,
-            credentials: Credentials::default(),
-        });
+        return Ok(Credentials::default());
     };
     if participant.guest().is_some() {
-        let credentials = on_replica(participant, names)
-            .map_err(|why| Failure::usage(format!("outbox: {why}")))?;
-        return Ok(OutboxConfig {
-            destinations,
-            credentials,
-        });
+        return on_replica(participant, names)
+            .map_err(|why| Failure::usage(format!("outbox: {why}")));
     }
     // A participant's own certificate may commit nothing.
     let own = format!("client-{name}-outbox");
@@ -50,10 +74,7 @@ pub(super) fn config(participant: &Config, names: &[String]) -> Result<OutboxCon
         )));
     };
     let credentials = Credentials::load(place).map_err(unusable_certificate)?;
-    Ok(OutboxConfig {
-        destinations,
-        credentials: credentials.checked_every(participant.tls_check_interval),
-    })
+    Ok(credentials.checked_every(participant.tls_check_interval))
 }
 
 /// The replica vouches for the relay, as a client that may use only its database and its `destinations`.
@@ -75,10 +96,14 @@ pub(super) fn builder<A: Command + Queries>(
     config: Config,
     folder: DataFolder,
     adapter: A,
-    outbox: &OutboxConfig,
+    (outbox, keep): (&OutboxConfig, Duration),
 ) -> Result<Builder<impl Resource + use<A>>, String> {
-    let table = SqlTable(adapter.clone());
-    let resource = WithOutbox::new((&config, &folder), adapter, table, outbox);
+    let table = SqlTable::new(adapter.clone(), keep);
+    let outbox = OutboxConfig {
+        cannot_prepare: adapter.cannot_prepare(),
+        ..outbox.clone()
+    };
+    let resource = WithOutbox::new((&config, &folder), adapter, table, &outbox);
     let resource = resource.map_err(|error| error.to_string())?;
     let service = resource.service();
     Ok(Runtime::builder(config, folder, resource).serve(service))

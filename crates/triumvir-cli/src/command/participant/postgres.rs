@@ -13,6 +13,7 @@ use triumvir_postgres::{Postgres, PostgresConfig};
 use super::RUNTIME_KEYS;
 use super::copy::Surroundings;
 use super::database::{self, Common, JOURNAL_KEYS, Place};
+use super::outbox::Outbox;
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
 use crate::settings::{Key, Kind, Process, Settings};
@@ -60,6 +61,9 @@ pub(crate) struct PostgresExtra {
     journal: Place,
     outbox: Vec<String>,
     #[serde(with = "humantime_serde")]
+    outbox_keep: Duration,
+    outbox_only: bool,
+    #[serde(with = "humantime_serde")]
     takeover_after: Duration,
     replication_url: Option<String>,
     allow_sql: bool,
@@ -87,6 +91,8 @@ impl Default for PostgresExtra {
             http_listen: None,
             journal: Place::default(),
             outbox: Vec::new(),
+            outbox_keep: Duration::ZERO,
+            outbox_only: false,
             takeover_after: copies::TAKEOVER_AFTER,
             url,
             replication_url,
@@ -133,8 +139,12 @@ impl Common for PostgresExtra {
         self.takeover_after
     }
 
-    fn outbox(&self) -> &[String] {
-        &self.outbox
+    fn outbox(&self) -> Outbox {
+        Outbox {
+            destinations: self.outbox.clone(),
+            keep: self.outbox_keep,
+            is_only: self.outbox_only,
+        }
     }
 }
 

@@ -59,7 +59,7 @@ impl OwnSettings for RedisExtra {
 
 #[rustfmt::skip]
 const URL: &[Key] = &[
-    Key::new("url", Kind::Text, "URL", "The server: redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS [required]"),
+    Key::new("url", Kind::Text, "URL", "The server: redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS. With Sentinel: redis+sentinel://USER:PASSWORD@SENTINEL,SENTINEL/PRIMARY/DATABASE [required]"),
 ];
 
 pub(super) const HOSTED: Result<Hostable, &str> = Ok(broker::hostable::<RedisAdapter>());

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use triumvir_adapter::copies;
 use triumvir_participant::{Config, DataFolder, Runtime};
-use triumvir_service::{Probe, Secret, Service, ServiceConfig, StartError};
+use triumvir_service::{Probe, Secret, Service, ServiceConfig, StartError, Token};
 
 use super::copy::Surroundings;
 use super::hosted::{Hostable, Table};
@@ -20,7 +20,7 @@ use crate::allow_chaos;
 use crate::failure::Failure;
 use crate::logging::{LogFormat, LogSettings};
 use crate::output::Output;
-use crate::settings::{Key, Kind, Layers, Process, Settings};
+use crate::settings::{Key, Kind, Layers, Process, Settings, read_text};
 
 pub(crate) const HELP: &str = "\
 The service needs no library. This process runs beside it, and calls it over HTTP or gRPC:
@@ -61,6 +61,7 @@ pub(crate) struct ServiceExtra {
     takeover_after: Duration,
     secret: Option<String>,
     secret_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
     service_tls: Option<PathBuf>,
     #[serde(with = "humantime_serde")]
     call_timeout: Duration,
@@ -81,6 +82,7 @@ impl Default for ServiceExtra {
             url,
             secret: None,
             secret_file: None,
+            token_file: None,
             service_tls: None,
             call_timeout,
         }
@@ -101,7 +103,8 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "Where the service accepts the requests: http://HOST:PORT/PATH, https://…, grpc://HOST:PORT or grpcs://… [required]"),
     key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A service on another machine must have one, or mutual TLS [default: none, requests are not signed]"),
-    key("secret_file", Kind::Path, "FILE", "A file with the secret. It is read for each request"),
+    key("secret_file", Kind::Path, "FILE", "A file with the secret, or with two during a rotation. It is read for each request"),
+    key("token_file", Kind::Path, "FILE", "A file with a bearer token for the header authorization. It is read for each request"),
     key("service_tls", Kind::Path, "DIR", "For grpcs://, a directory with the service's authority in ca.crt, and for mutual TLS with this adapter's tls.crt and tls.key [default: the machine's authorities]"),
     key("call_timeout", Kind::Time, "TIME", "How long the service may take to answer a request before it is retried"),
 ];
@@ -158,6 +161,8 @@ fn service(extra: &ServiceExtra) -> anyhow::Result<ServiceConfig> {
     Ok(ServiceConfig {
         secret: secret(extra.secret.as_ref(), extra.secret_file.as_ref())?,
         tls: extra.service_tls.clone(),
+        token: (extra.token_file.clone().map(Token::in_file).transpose())
+            .map_err(Failure::usage)?,
         url: extra.url.clone(),
         call_timeout: extra.call_timeout,
     })
@@ -177,7 +182,10 @@ fn recipe(mut around: Surroundings, extra: &ServiceExtra) -> anyhow::Result<Reci
         async move { probe.connect().await }
     };
     around.host = store_check::add(around.host, runtime, connect);
-    let adapter = move |config: &mut Config, folder: &DataFolder| in_term(config, folder, &service);
+    let adapter = move |mut config: Config, folder: DataFolder| {
+        let adapter = in_term(&mut config, &folder, &service)?;
+        Ok(Runtime::builder(config, folder, adapter))
+    };
     Ok(journal::recipe(
         around,
         &extra.journal,
@@ -210,7 +218,7 @@ pub(super) fn secret(
     let text = match (text, file) {
         (None, None) => return Ok(None),
         (Some(text), None) => text.clone(),
-        (None, Some(file)) => std::fs::read_to_string(file)
+        (None, Some(file)) => read_text(file)
             .with_context(|| format!("cannot read the secret in {}", file.display()))?,
         (Some(_), Some(_)) => {
             return Err(Failure::usage("set only one of secret and secret_file").into());

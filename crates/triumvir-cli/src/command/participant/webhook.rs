@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use triumvir_messages::MessagesConfig;
 use triumvir_messages::records::Broker as _;
 use triumvir_participant::Config;
+use triumvir_service::Token;
 use triumvir_webhook::Webhooks;
 
 pub(crate) use super::broker::run;
@@ -55,9 +57,22 @@ pub(crate) struct WebhookExtra {
     secret: Option<String>,
     secret_file: Option<PathBuf>,
     secret_files: BTreeMap<String, PathBuf>,
+    token_files: BTreeMap<String, PathBuf>,
+    #[serde(default, with = "humantime_serde")]
+    retry_for: Option<Duration>,
+    /// That of all brokers.
+    #[serde(skip)]
+    call_timeout: Duration,
 }
 
 impl OwnSettings for WebhookExtra {
+    fn with_call_timeout(&self, call_timeout: Duration) -> Self {
+        Self {
+            call_timeout,
+            ..self.clone()
+        }
+    }
+
     fn defaults() -> MessagesConfig {
         Webhooks::defaults()
     }
@@ -67,9 +82,11 @@ impl OwnSettings for WebhookExtra {
 const KEYS: &[Key] = &[
     key("url", Kind::Text, "LIST", "The receivers: NAME=URL,NAME=URL,… Each URL begins with http:// or https:// [required]"),
     key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A receiver on another machine must have one [default: none, requests are not signed]"),
-    key("secret_file", Kind::Path, "FILE", "A file with the secret. It is read for each request"),
+    key("secret_file", Kind::Path, "FILE", "A file with the secret, or with two during a rotation. It is read for each request"),
     key("secret_files", Kind::Map, "LIST", "Such files for receivers with a secret of their own: NAME=FILE,NAME=FILE,…"),
-    key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages may use that no receiver has confirmed. If they use more, new transactions with messages are refused. With a journal in a database, the default is 64 MiB"),
+    key("token_files", Kind::Map, "LIST", "Files with a bearer token for the header authorization, for the receivers that need one: NAME=FILE,NAME=FILE,… Each is read for each request"),
+    key("retry_for", Kind::Time, "TIME", "For how long a message is retried. It is then bad, and kept until an operator retries or drops it [default: for ever]"),
+    key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages of transactions may use that no receiver has confirmed. If they use more, new transactions with messages are refused. The rows of an outbox do not count. With a journal in a database, the default is 64 MiB"),
     key("in_flight_max", Kind::Number, "N", "How many requests may be on their way to each receiver at the same time"),
     key("call_timeout", Kind::Time, "TIME", "How long a receiver may take to answer a request before it is retried"),
 ];
@@ -91,12 +108,23 @@ impl broker::Adapter for WebhookAdapter {
 }
 
 fn open(list: &str, own: &WebhookExtra) -> anyhow::Result<Webhooks> {
-    let common = secret(own.secret.as_ref(), own.secret_file.as_ref())?;
-    let mut secrets = BTreeMap::new();
+    let mut settings = triumvir_webhook::Settings {
+        secret: secret(own.secret.as_ref(), own.secret_file.as_ref())?,
+        call_timeout: own.call_timeout,
+        retry_for: own.retry_for,
+        ..Default::default()
+    };
     for (name, file) in &own.secret_files {
-        secrets.extend(secret(None, Some(file))?.map(|secret| (name.clone(), secret)));
+        let secret = secret(None, Some(file))?;
+        settings
+            .secrets
+            .extend(secret.map(|secret| (name.clone(), secret)));
     }
-    Webhooks::new(without_prefix(list), common.as_ref(), &secrets).map_err(anyhow::Error::msg)
+    for (name, file) in &own.token_files {
+        let token = Token::in_file(file.clone()).map_err(anyhow::Error::msg)?;
+        settings.tokens.insert(name.clone(), token);
+    }
+    Webhooks::new(without_prefix(list), &settings).map_err(anyhow::Error::msg)
 }
 
 /// The name and the URL of each receiver in the setting `url`.

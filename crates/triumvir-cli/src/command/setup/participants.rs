@@ -24,7 +24,17 @@ const KINDS: [(&str, &[&str]); 8] = [
     ("activemq", &["activemq", "activemqs"]),
     ("nats", &["nats", "tls"]),
     ("rabbitmq", &["amqp", "amqps"]),
-    ("redis", &["redis", "rediss", "valkey", "valkeys"]),
+    (
+        "redis",
+        &[
+            "redis",
+            "rediss",
+            "redis+sentinel",
+            "rediss+sentinel",
+            "valkey",
+            "valkeys",
+        ],
+    ),
     (WEBHOOK, &["webhook"]),
     (SERVICE, &["http", "https", "grpc", "grpcs"]),
 ];

@@ -23,7 +23,11 @@ pub(super) fn recipe(
     let own = database.over(&tables.adapters).map_err(Failure::usage)?;
     let mut around = host.surroundings(name, &own)?;
     let url = database.url().map_err(Failure::usage)?;
-    around.outbox = tables.outbox.get(name).cloned().unwrap_or_default();
+    around.outbox = outbox::Outbox {
+        destinations: tables.outbox.get(name).cloned().unwrap_or_default(),
+        keep: own.outbox_keep,
+        is_only: own.outbox_only,
+    };
     let config = &mut around.settings.participant;
     choose_port(config, database, &own)?;
     // What is wrong with the replica's certificate is no fault of a database.

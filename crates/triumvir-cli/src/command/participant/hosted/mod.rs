@@ -191,7 +191,7 @@ impl Host {
             },
             host: labels::host(name),
             services: Services(self.support.clone()),
-            outbox: Vec::new(),
+            outbox: super::outbox::Outbox::default(),
         })
     }
 }

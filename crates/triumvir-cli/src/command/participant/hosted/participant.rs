@@ -31,14 +31,20 @@ impl Table {
     /// The files that it names. One that is missing may still be on its way to this machine.
     pub(super) fn files(&self) -> impl Iterator<Item = PathBuf> {
         let text = |key: &str| self.0.get(key)?.as_str();
-        let secrets = self.0.get("secret_files").and_then(Value::as_object);
-        let secrets = secrets
+        let secrets = ["secret_files", "token_files"]
             .into_iter()
+            .filter_map(|key| self.0.get(key)?.as_object())
             .flat_map(Map::values)
             .filter_map(Value::as_str);
-        let named = ["url_file", "user_file", "secret_file", "properties"]
-            .into_iter()
-            .filter_map(text);
+        let named = [
+            "url_file",
+            "user_file",
+            "secret_file",
+            "token_file",
+            "properties",
+        ]
+        .into_iter()
+        .filter_map(text);
         let named = named.chain(secrets).map(Path::new);
         named
             .chain(text("journal").and_then(file_of))

@@ -10,6 +10,7 @@ use triumvir_participant::Timers;
 use triumvir_postgres::PostgresConfig;
 
 use crate::command::participant::copy::TAKEOVER_AFTER_MIN;
+use crate::command::participant::database::{OUTBOX_KEEP, OUTBOX_ONLY};
 use crate::command::participant::reload::url_in;
 use crate::settings::{Key, Kind};
 
@@ -27,6 +28,8 @@ pub(crate) const KEYS: &[Key] = &[
     key("adapters.call_timeout", Kind::Time, "TIME", "The timeout for an adapter's statements"),
     key("adapters.orphan_after", Kind::Time, "TIME", "How long a prepared transaction waits for its commit request before it is rolled back"),
     key("adapters.takeover_after", Kind::Time, "TIME", "How long the holder may be silent before this replica's copy takes over"),
+    key("adapters.outbox_keep", Kind::Time, "TIME", OUTBOX_KEEP),
+    key("adapters.outbox_only", Kind::Switch, "BOOL", OUTBOX_ONLY),
     key("adapters.dev", Kind::Text, "ID", "Set by `triumvir dev`: discard journals that another development cluster has left, or that the cluster refuses. Never in production"),
     key("adapters.timers.inquire", Kind::Time, "TIME", "How long a transaction may be in doubt before the participant asks for its outcome"),
     key("adapters.timers.fence", Kind::Time, "TIME", "How long a transaction may be in doubt before the participants decide it without the replicas"),
@@ -49,6 +52,9 @@ pub(crate) struct Adapters {
     pub(super) orphan_after: Duration,
     #[serde(with = "humantime_serde")]
     pub(super) takeover_after: Duration,
+    #[serde(with = "humantime_serde")]
+    pub(super) outbox_keep: Duration,
+    pub(super) outbox_only: bool,
     pub(super) dev: Option<String>,
     pub(super) timers: Timers,
 }
@@ -63,6 +69,8 @@ impl Default for Adapters {
             call_timeout: database.call_timeout,
             orphan_after: database.orphan_after,
             takeover_after: copies::TAKEOVER_AFTER,
+            outbox_keep: Duration::ZERO,
+            outbox_only: false,
             dev: None,
             timers: Timers::default(),
         }
@@ -101,6 +109,9 @@ pub(crate) struct Database {
     orphan_after: Option<Duration>,
     #[serde(with = "humantime_serde")]
     takeover_after: Option<Duration>,
+    #[serde(with = "humantime_serde")]
+    outbox_keep: Option<Duration>,
+    outbox_only: Option<bool>,
     timers: BTreeMap<String, String>,
 }
 
@@ -145,6 +156,8 @@ impl Database {
             call_timeout: self.call_timeout.unwrap_or(defaults.call_timeout),
             orphan_after: self.orphan_after.unwrap_or(defaults.orphan_after),
             takeover_after: self.takeover_after.unwrap_or(defaults.takeover_after),
+            outbox_keep: self.outbox_keep.unwrap_or(defaults.outbox_keep),
+            outbox_only: self.outbox_only.unwrap_or(defaults.outbox_only),
             dev: defaults.dev.clone(),
             timers: serde_json::from_value(timers).map_err(|error| format!("timers: {error}"))?,
         };

@@ -117,7 +117,11 @@ impl Recipe {
                     call_timeout,
                     ..Default::default()
                 };
-                see(triumvir_mariadb::Mariadb::journal(name, &config)).await
+                let (outbox, journal) = (
+                    &self.around.outbox,
+                    triumvir_mariadb::Mariadb::journal(name, &config),
+                );
+                see(journal.map(|one| one.with_outbox(!outbox.is_empty(), outbox.is_only))).await
             }
             #[cfg(feature = "mariadb")]
             Some("mysql" | "mariadb") => {

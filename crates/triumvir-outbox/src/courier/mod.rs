@@ -1,0 +1,236 @@
+//! Sends the rows for webhooks. A row stays in the table until each of its receivers has confirmed it.
+//!
+//! A ready row first becomes waiting, with [notes](crate::notes) that name its receivers. So the next read finds only new
+//! rows, however many wait. That write also proves that the row is on the standby server, and that this copy is the holder.
+//! Each receiver then has a [lane] with the ids of its first rows.
+
+mod answers;
+mod lane;
+mod link;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use triumvir_messages::queue::is_receiver;
+use triumvir_wire::v1::DeliverResponse;
+
+use self::answers::Facts;
+use self::lane::{BadKeys, Id, Lane};
+pub(crate) use self::link::Link;
+use self::survey::Survey;
+use crate::notes::{Changes, Notes, storable};
+use crate::part::{self, Head};
+use crate::table::{Answer, Filter, Range, Row, State, Table, next_page};
+
+/// How many rows one query reads.
+const PAGE: usize = 1000;
+
+/// A message, its receiver, and what the adapter has answered.
+type Attempt = (Id, String, Answer<DeliverResponse>);
+
+pub(crate) struct Courier {
+    at: String,
+    /// The database's participant.
+    database: String,
+    pub(crate) link: Link,
+    lanes: BTreeMap<String, Lane>,
+    bad: BadKeys,
+    survey: Survey,
+    attempts: JoinSet<Attempt>,
+    /// The attempts that have ended, and what is to be written about them.
+    ended: Vec<Attempt>,
+    facts: Facts,
+}
+
+impl Courier {
+    pub(crate) fn new(database: &str, at: &str, link: Link) -> Self {
+        Self {
+            at: at.to_owned(),
+            database: database.to_owned(),
+            link,
+            lanes: BTreeMap::new(),
+            bad: BadKeys::default(),
+            survey: Survey::default(),
+            attempts: JoinSet::new(),
+            ended: Vec::new(),
+            facts: Facts::default(),
+        }
+    }
+
+    /// An operator has changed rows, and has retried those of these receivers.
+    pub(crate) fn begin_anew(&mut self, retried: &BTreeSet<String>) {
+        self.survey.demand();
+        for name in retried {
+            if let Some(lane) = self.lanes.get_mut(name) {
+                lane.queue.resume();
+            }
+        }
+    }
+
+    /// The last answer of each receiver at which messages wait because of one, and since when that is so.
+    pub(crate) fn failures(&self) -> BTreeMap<String, (Instant, String)> {
+        let failure = |(name, lane): (&String, &Lane)| Some((name.clone(), lane.failure.clone()?));
+        self.lanes.iter().filter_map(failure).collect()
+    }
+
+    /// Makes ready `rows` wait for their receivers. `is_last` says that there are no further ones.
+    pub(crate) async fn park(
+        &mut self,
+        table: &impl Table,
+        rows: &[Row],
+        is_last: bool,
+    ) -> Answer<()> {
+        let mut changes = Changes::default();
+        for row in rows {
+            let heads = part::heads(row);
+            if let Err(cause) = check(row, &heads) {
+                tracing::warn!(at = self.at, id = row.id, "a row of the outbox is bad");
+                self.bad.add(row, &heads, None);
+                changes.mark(row, State::Bad, Some(storable(&cause)));
+                continue;
+            }
+            let mut notes = Notes::of(row).unwrap_or_default();
+            notes.begin();
+            if self.conclude(row, &heads, &mut notes, &mut changes) {
+                for name in &notes.to {
+                    let lane = self.lanes.entry(name.clone()).or_default();
+                    if lane.admits(row.id) {
+                        lane.load(name, (row, &heads, &notes), &mut self.bad);
+                    }
+                }
+            }
+        }
+        let written = changes.write(table, &self.at, State::Ready).await;
+        written.inspect_err(|_| self.survey.doubt())?;
+        let reached = rows.last().map(|row| row.id);
+        self.survey
+            .reach(if is_last { Some(i64::MAX) } else { reached });
+        Ok(())
+    }
+
+    /// Adds to `changes` what follows from the `notes`. Returns whether the row waits.
+    fn conclude(
+        &mut self,
+        row: &Row,
+        heads: &[Head],
+        notes: &mut Notes,
+        changes: &mut Changes,
+    ) -> bool {
+        let state = notes.sum_up(heads);
+        match state {
+            Some(state) => changes.mark(row, state, Some(notes.text())),
+            None => changes.retire(row),
+        }
+        if state == Some(State::Bad) {
+            self.bad.add(row, heads, Some(notes));
+        }
+        state == Some(State::Waiting)
+    }
+
+    /// Fills the lanes that have room, and sends what their receivers can get now.
+    pub(crate) async fn send(&mut self, table: &impl Table) -> Answer<()> {
+        let (max, mut taken) = (self.link.in_flight_max(), BTreeMap::new());
+        for (name, lane) in &mut self.lanes {
+            if self.survey.is_complete() {
+                lane.fill(table, &self.at, name, &mut self.bad).await?;
+            }
+        }
+        for (name, lane) in &mut self.lanes {
+            let ids = std::iter::from_fn(|| lane.queue.take(max));
+            taken.extend(ids.map(|id| (id, name.clone())));
+        }
+        let sent = self.send_taken(table, &mut taken).await;
+        // The rows of the others are gone, unless the table could not be read.
+        for (id, name) in taken {
+            let lane = self.lanes.entry(name).or_default();
+            match sent {
+                Ok(()) => lane.end(id),
+                Err(_) => lane.queue.put_back(id),
+            }
+        }
+        self.lanes.retain(|_, lane| lane.tidy());
+        sent
+    }
+
+    /// Reads the rows again, so that memory has only those that are on their way, and none is sent that was deleted.
+    async fn send_taken(
+        &mut self,
+        table: &impl Table,
+        taken: &mut BTreeMap<Id, String>,
+    ) -> Answer<()> {
+        let mut ids: Vec<_> = taken.keys().map(|(row, _)| *row).collect();
+        ids.dedup();
+        let mut range = Range::all(&self.at, State::Waiting);
+        while let Some(rows) = next_of(table, &mut range, &ids).await? {
+            for row in &rows {
+                let (heads, notes) = (part::heads(row), Notes::of(row).unwrap_or_default());
+                let messages = part::messages(row, true);
+                for head in heads.iter().filter(|head| notes.is_open(head)) {
+                    let id = (row.id, head.number);
+                    if notes.has_ended(&head.to) || self.bad.blocks(head, row.id) {
+                        continue;
+                    }
+                    let Some(name) = taken.remove(&id) else {
+                        continue;
+                    };
+                    let json = match &messages {
+                        Ok(all) if name == head.to => Ok(&*all[head.number as usize - 1].json),
+                        Ok(_) => Err("its receiver was changed while it waited"),
+                        Err(why) => Err(&**why),
+                    };
+                    let answer = self.link.deliver(&self.database, row, head.number, json);
+                    self.attempts.spawn(async move { (id, name, answer.await) });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until there is something to do, but no longer than `pause`.
+    pub(crate) async fn rest(&mut self, pause: Duration) {
+        let (max, now) = (self.link.in_flight_max(), Instant::now());
+        let can_fill = self.survey.is_complete();
+        let times = self
+            .lanes
+            .values()
+            .filter_map(|lane| match can_fill && lane.wants_rows() {
+                true => Some(now),
+                false => lane.queue.next_time(max),
+            });
+        tokio::select! {
+            Some(Ok(attempt)) = self.attempts.join_next() => self.ended.push(attempt),
+            () = sleep_until(times.fold(now + pause, Instant::min)) => {}
+        }
+    }
+}
+
+/// The next of the rows `ids`. `None` at their end.
+async fn next_of(
+    table: &impl Table,
+    range: &mut Range<'_>,
+    ids: &[i64],
+) -> Answer<Option<Vec<Row>>> {
+    let filter = Filter {
+        ids,
+        ..Filter::default()
+    };
+    match ids {
+        [] => Ok(None),
+        _ => next_page(table, range, filter, PAGE).await,
+    }
+}
+
+/// Fails unless each message of the row is well formed, and can have a lane.
+fn check(row: &Row, heads: &[Head]) -> Result<(), String> {
+    part::messages(row, true)?;
+    let is_wrong = |head: &&Head| !is_receiver(&head.to) || head.to.len() > 200;
+    heads.iter().find(is_wrong).map_or(Ok(()), |head| {
+        let Head { number, to, .. } = head;
+        Err(format!(
+            "message {number}: {to:?} is not the name of a receiver"
+        ))
+    })
+}
