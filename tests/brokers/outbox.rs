@@ -1,13 +1,16 @@
 //! Rows of `triumvir_outbox` reach a stream of NATS exactly once and in order.
 
+mod alone;
 pub(crate) mod broker;
 mod crashes;
+mod extended;
 mod faults;
 mod ordinary;
 mod others;
 pub(crate) mod rig;
 mod rust;
 mod twins;
+mod webhooks;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
@@ -146,6 +149,26 @@ async fn signals_wait_for_room_in_their_queue() -> anyhow::Result<()> {
         step.commit(Value::Null).await?;
     }
     rig.wait_rows("").await
+}
+
+/// Proves: a signal that comes before the start of its saga does not hold that start up, and follows it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_passes_a_signal_that_has_come_too_early() -> anyhow::Result<()> {
+    let rig = Rig::hosted(Server::postgres().await?).await?;
+    let signal = r#"{"signal": {"key": 42, "name": "paid", "value": 7}}"#;
+    rig.sql(&insert("saga.order", signal)).await?;
+    rig.wait_rows("bad:1").await?;
+    rig.sql(&insert("saga.order", r#"{"start": {"key": 42}}"#))
+        .await?;
+    rig.wait_rows("").await?;
+    let steps = [
+        SagaStep::wait("paid"),
+        SagaStep::call("ship").timeout(DEADLINE),
+    ];
+    let (sagas, plan) = (rig.system.client.sagas(), SagaPlan::new("order", steps));
+    let step = sagas.claim(&plan, DEADLINE).await?.context("no attempt")?;
+    ensure!(step.results["paid"] == 7, "{:?}", step.results);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

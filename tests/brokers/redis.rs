@@ -1,6 +1,7 @@
 //! Redis and Valkey as participants.
 
 mod late;
+mod sentinel;
 
 use anyhow::{Context as _, ensure};
 use triumvir_client::{Publish, publish, publish_bytes, tombstone};

@@ -96,6 +96,61 @@ async fn requests_are_signed_and_go_only_to_named_receivers() -> anyhow::Result<
     shop.end().await
 }
 
+/// Proves: requests go through the proxy of the environment, and carry a user agent, a token and a signature for each secret.
+/// Both files are read again.
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_pass_a_proxy_with_a_token_and_two_signatures() -> anyhow::Result<()> {
+    let (mut proxy, directory) = (Receiver::start().await?, tempfile::tempdir()?);
+    let [secret, token] = ["secret", "token"].map(|name| directory.path().join(name));
+    std::fs::write(&secret, SECRET)?;
+    std::fs::write(&token, "first\n")?;
+    let (secret_file, tokens) = (
+        secret.display().to_string(),
+        format!("far={}", token.display()),
+    );
+    let setup = Setup::new()
+        .one_replica()
+        .environment("HTTP_PROXY", &format!("http://{}", proxy.address))
+        .environment("NO_PROXY", "")
+        .args_of(
+            EVENTS,
+            &["--secret-file", &secret_file, "--token-files", &tokens],
+        );
+    let adapter = Adapter::start(setup, "webhook:far=http://far.invalid/in".to_owned()).await?;
+    std::fs::write(&secret, format!("\u{feff}{OTHER_SECRET}\r\n{SECRET}\r\n"))?;
+    std::fs::write(&token, "second\r\n")?;
+    adapter.publish(&[publish("far", "1")]).await?;
+    let request = proxy.expect("1").await?;
+    ensure!(
+        request.line == "POST http://far.invalid/in HTTP/1.1",
+        "{request:?}"
+    );
+    ensure!(request.headers["user-agent"].starts_with("Triumvir/"));
+    ensure!(request.headers["authorization"] == "Bearer second");
+    ensure!(request.is_signed_with(SECRET).await? && request.is_signed_with(OTHER_SECRET).await?);
+    request.answer(OK).await?;
+    adapter.drain().await
+}
+
+/// Proves: a receiver that takes nothing cannot fill the room of the others, and the retries of its messages end.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_receiver_leaves_room_for_the_others() -> anyhow::Result<()> {
+    let flags = ["--outbox-bytes-max", "10000", "--retry-for", "1s"];
+    let mut shop = Shop::open("300ms", &flags).await?;
+    let large = |to| publish(to, "x".repeat(3000));
+    for _ in 0..2 {
+        shop.adapter.publish(&[large("billing")]).await?;
+    }
+    shop.adapter
+        .wait_listed("the retries to billing have ended")
+        .await?;
+    shop.adapter
+        .expect_refused(large("billing"), "kept for other receivers")
+        .await?;
+    shop.adapter.publish(&[large("chat")]).await?;
+    shop.chat.next().await.map(drop)
+}
+
 /// Proves each scenario below.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_what_must_wait_waits() -> anyhow::Result<()> {

@@ -144,16 +144,17 @@ async fn the_printed_statements_set_up_mysql() -> anyhow::Result<()> {
     let machine = Machine::new(&shop(&server.url_as("o%27neil", "my-shop"), &broker.url())).await?;
 
     let report = machine.check(&[]).await?;
-    let mut wanted = vec![
+    let wanted = [
         "sync_binlog",
         "innodb_flush_log",
         "max_allowed_packet",
-        "order.group",
         "triumvir_branch",
         "triumvir_outbox",
     ];
-    wanted.extend(is_mysql().then_some("XA_RECOVER_ADMIN"));
     report.has("participant orders", "missing", &wanted)?;
+    let mut wanted = vec!["only the outbox works", "order.group"];
+    wanted.extend(is_mysql().then_some("XA_RECOVER_ADMIN"));
+    report.has("participant orders", "warning", &wanted)?;
     server.sql(&report.statements().join(";")).await?;
     machine.check(&[]).await?.passes()?;
     ensure!(server.sql("show tables in `my-shop`").await? == "triumvir_outbox");

@@ -155,7 +155,7 @@ impl<B: Broker> Outbox for Operators<B> {
         let (origin, request) = (Origin::of(request.metadata()), request.into_inner());
         let (action, states) = (
             selection::action(&request)?,
-            selection::states(&request.state)?,
+            selection::states(selection::states_to_repair(&request))?,
         );
         let (filter, mut numbers) = (request.filter.clone().unwrap_or_default(), Vec::new());
         let visit = |one: Waiting, standing: Standing| {

@@ -34,6 +34,15 @@ pub fn states(field: &str) -> Result<Vec<&'static str>, Failure> {
         .collect())
 }
 
+/// The field `state` of a repair. Rows that are named by their ids may by default be in any state in which they are stuck.
+#[must_use]
+pub fn states_to_repair(request: &v1::RepairOutboxRequest) -> &str {
+    match &*request.state {
+        "" if !request.all => "later,waiting,bad",
+        given => given,
+    }
+}
+
 /// Whether `filter` selects a message.
 #[must_use]
 pub fn selects(filter: &v1::OutboxFilter, to: &str, key: Option<&[u8]>) -> bool {
@@ -50,12 +59,13 @@ pub fn action(request: &v1::RepairOutboxRequest) -> Result<String, Failure> {
     let malformed = |why: &str| Err(Failure::new(Code::Malformed, why));
     let ids: Vec<_> = request.ids.iter().map(i64::to_string).collect();
     let state = match &*request.state {
-        "all" => "undelivered".to_owned(),
-        field => states(field)?.join(" or "),
+        "" if !request.all => String::new(),
+        "all" => "undelivered ".to_owned(),
+        field => states(field)?.join(" or ") + " ",
     };
     let mut rows = match (request.all, ids.len()) {
-        (true, 0) => format!("all {state} rows of the outbox"),
-        (false, 1..=ROWS_MAX) => format!("the {state} rows {} of the outbox", ids.join(", ")),
+        (true, 0) => format!("all {state}rows of the outbox"),
+        (false, 1..=ROWS_MAX) => format!("the {state}rows {} of the outbox", ids.join(", ")),
         _ => return malformed("name 1 to 1,000 rows, or all"),
     };
     let filter = request.filter.clone().unwrap_or_default();

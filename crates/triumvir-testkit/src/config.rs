@@ -111,7 +111,9 @@ impl ClusterConfig {
             Some(url) if url.starts_with("kafka:") => ("kafka", Some(url)),
             Some(url) if url.starts_with("nats:") => ("nats", Some(url)),
             Some(url) if url.starts_with("amqp:") => ("rabbitmq", Some(url)),
-            Some(url) if url.starts_with("redis:") => ("redis", Some(url)),
+            Some(url) if url.starts_with("redis:") || url.starts_with("redis+sentinel:") => {
+                ("redis", Some(url))
+            }
             Some(url) if url.starts_with("webhook:") => ("webhook", Some(url)),
             Some(url) if url.starts_with("http:") || url.starts_with("grpc") => {
                 ("service", Some(url))

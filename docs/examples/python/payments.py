@@ -58,7 +58,9 @@ def is_signed(headers, body):
     signed = f"{headers.get('webhook-id')}.{sent_at}.".encode() + body
     expected = "v1," + base64.b64encode(hmac.digest(SECRET, signed, "sha256")).decode()
     is_recent = abs(time.time() - int(sent_at)) < 300
-    return is_recent and hmac.compare_digest(expected, headers.get("webhook-signature", ""))
+    # While the secret is rotated, there are two.
+    signatures = headers.get("webhook-signature", "").split()
+    return is_recent and any(hmac.compare_digest(expected, one) for one in signatures)
 
 
 def connect():

@@ -128,19 +128,19 @@ async fn rows_are_delivered_at_once_after_a_restore() -> anyhow::Result<()> {
     rig.wait_stream(&["before", "after"]).await
 }
 
-/// The rows of one batch have nothing to do with each other.
+/// The rows of one batch have nothing to do with each other. A relay of revision ebf3a2f2 marks the id of its batch.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_drops_only_the_refused_message_of_a_batch() -> anyhow::Result<()> {
     drop_from_batch(true).await
 }
 
-/// The same holds for an id without the mark that released relays need.
+/// The same holds for an id without that mark.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_is_known_by_its_field() -> anyhow::Result<()> {
     drop_from_batch(false).await
 }
 
-async fn drop_from_batch(is_relayed: bool) -> anyhow::Result<()> {
+async fn drop_from_batch(is_marked: bool) -> anyhow::Result<()> {
     let mut receiver = Receiver::start().await?;
     let setup = Setup::new()
         .one_replica()
@@ -152,18 +152,19 @@ async fn drop_from_batch(is_relayed: bool) -> anyhow::Result<()> {
         );
     let rig = Rig::start(Server::postgres().await?, setup).await?;
     let messages = ["poison", "good"].map(|data| json!({"to": "chat", "key": "k", "data": data}));
-    if is_relayed {
-        let rows = messages.map(|one| insert("hooks", &json!({"publish": [one]}).to_string()));
-        rig.sql(&rows.join(";")).await?;
-    } else {
-        let part = json!({"batch": true, "publish": messages}).to_string();
-        rig.system
-            .client
-            .transaction()
-            .at("hooks", payload(part))
-            .commit()
-            .await?;
-    }
+    let (client, part) = (
+        &rig.system.client,
+        json!({"batch": !is_marked, "publish": messages}),
+    );
+    let txn = match is_marked {
+        true => triumvir_wire::released::mark_batch(client.draw_txn()),
+        false => client.draw_txn(),
+    };
+    let batch = client.transaction().id(txn);
+    batch
+        .at("hooks", payload(part.to_string()))
+        .commit()
+        .await?;
     loop {
         let request = receiver.next().await?;
         if request.body == b"good" {

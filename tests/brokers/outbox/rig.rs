@@ -27,11 +27,10 @@ impl Server {
         Ok(Self::Postgres(server.await?))
     }
 
-    /// Its sessions see uncommitted rows, unless they say otherwise.
+    /// Its sessions see uncommitted rows, unless they say otherwise. In MySQL, its user lacks the right that XA needs.
     pub(super) async fn mysql() -> anyhow::Result<Self> {
         let server = Mariadb::start(&["--transaction-isolation=READ-UNCOMMITTED"]).await?;
-        let user = "create database orders; create user app; grant all on orders.* to app; \
-                    grant usage /*!80000 , xa_recover_admin */ on *.* to app";
+        let user = "create database orders; create user app; grant all on orders.* to app";
         server.sql(user).await?;
         Ok(Self::Mysql(server))
     }
@@ -48,6 +47,13 @@ impl Server {
                 Session::Mysql(console.map_err(Error::msg)?.into())
             }
         })
+    }
+
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Postgres(_) => "postgres",
+            Self::Mysql(_) => "mysql",
+        }
     }
 
     pub(super) fn url(&self) -> String {
@@ -116,10 +122,7 @@ impl Rig {
         ];
         let cluster = setup.databases(urls).cluster()?;
         cluster.issue(Role::Client, "orders-outbox")?;
-        let kind = match server {
-            Server::Postgres(_) => "postgres",
-            Server::Mysql(_) => "mysql",
-        };
+        let kind = server.kind();
         let table: Value = serde_json::from_str(&run(&["outbox", "table", kind]).await?.stdout)?;
         let system = System::of(cluster)?;
         let mut rig = Self {
@@ -175,6 +178,22 @@ impl Rig {
             Ok((stored == wanted).then_some(()).ok_or(stored))
         })
         .await
+    }
+
+    /// Runs `triumvir outbox`, for the database.
+    pub(super) async fn outbox(&self, verb: &str, rest: &[&str]) -> anyhow::Result<Value> {
+        let words = [&["outbox", verb, ORDERS], rest].concat();
+        Ok(serde_json::from_str(
+            &self.system.run_ok(&words).await?.stdout,
+        )?)
+    }
+
+    /// Adds the columns for the earliest time and for kept rows.
+    pub(super) async fn extend(&self) -> anyhow::Result<()> {
+        let printed = run(&["outbox", "migration", self.server.kind()]).await?;
+        let printed: Value = serde_json::from_str(&printed.stdout)?;
+        let statements = printed["sql"].as_str().context("no statement")?;
+        self.sql(statements).await.map(drop)
     }
 
     pub(super) async fn wait_finding(&self, kind: &str) -> anyhow::Result<()> {

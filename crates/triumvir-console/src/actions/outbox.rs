@@ -22,16 +22,15 @@ pub(crate) struct Repair {
 
 #[derive(Clone, Copy, Debug)]
 enum Rows {
-    One(i64),
-    /// One that is delivered and kept.
-    Sent(i64),
+    /// With its state.
+    One(i64, &'static str),
     Bad,
     Undelivered,
 }
 
 impl Repair {
-    /// `path` is `DATABASE/DESTINATION/ROWS`, perhaps with `/RECEIVER` behind it. `ROWS` is an id, `sent.ID`, `all` for the
-    /// bad ones, or `undelivered`.
+    /// `path` is `DATABASE/DESTINATION/ROWS`, perhaps with `/RECEIVER` behind it. `ROWS` is the id of a bad row, `STATE.ID`,
+    /// `all` for the bad ones, or `undelivered`.
     pub(super) fn find(path: &str, drops: bool) -> Option<Self> {
         let mut segments = path.splitn(4, '/');
         let (database, at, rows) = (segments.next()?, segments.next()?, segments.next()?);
@@ -42,11 +41,14 @@ impl Repair {
             drops,
             database: name(database)?,
             at: named(at)?,
-            rows: match (rows, rows.strip_prefix("sent.")) {
+            rows: match (rows, rows.split_once('.')) {
                 ("all", _) => Rows::Bad,
                 ("undelivered", _) if !to.is_empty() => Rows::Undelivered,
-                (_, Some(id)) => Rows::Sent(id.parse().ok()?),
-                (id, None) => Rows::One(id.parse().ok()?),
+                (_, Some((state, id))) => {
+                    let mut states = ["waiting", "later", "sent"].into_iter();
+                    Rows::One(id.parse().ok()?, states.find(|one| *one == state)?)
+                }
+                (id, None) => Rows::One(id.parse().ok()?, "bad"),
             },
             to,
         })
@@ -63,7 +65,7 @@ impl Repair {
                 "Drop",
                 "A dropped message is deleted and never delivered. That cannot be taken back.",
             ),
-            false if matches!(self.rows, Rows::Sent(_)) => {
+            false if matches!(self.rows, Rows::One(_, "sent")) => {
                 (Tone::Wait, "Resend", "Its messages arrive a second time.")
             }
             false => (
@@ -73,7 +75,7 @@ impl Repair {
             ),
         };
         let (rows, button, rest) = match self.rows {
-            Rows::Sent(id) => (
+            Rows::One(id, "sent" | "later") => (
                 format!("the row {id}"),
                 "it",
                 "It has no order with other rows.",
@@ -83,7 +85,7 @@ impl Repair {
                 "them",
                 "The messages to other receivers stay as they are.",
             ),
-            Rows::One(id) => (
+            Rows::One(id, _) => (
                 format!("the row {id}"),
                 "it",
                 "The rows that wait for it follow in order.",
@@ -125,8 +127,7 @@ impl Repair {
             return Err("say why".to_owned().into());
         }
         let (state, id) = match self.rows {
-            Rows::One(id) => ("later,waiting,bad", Some(id)),
-            Rows::Sent(id) => ("sent", Some(id)),
+            Rows::One(id, state) => (state, Some(id)),
             Rows::Bad => ("bad", None),
             Rows::Undelivered if self.drops => ("all", None),
             Rows::Undelivered => ("waiting,bad", None),
@@ -145,7 +146,7 @@ impl Repair {
             resume: None,
         };
         match (source.holder(database)?.repair(request).await?, id) {
-            ((0, _), Some(id)) => Err(format!("the row {id} is gone, or is not bad").into()),
+            ((0, _), Some(id)) => Err(format!("the row {id} is gone, or is not {state}").into()),
             ((0, _), None) if state == "bad" => {
                 Err(format!("there are no bad rows for {}", self.at).into())
             }

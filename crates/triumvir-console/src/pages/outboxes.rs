@@ -258,3 +258,11 @@ fn part(row: &OutboxRow) -> String {
 fn cause(row: &OutboxRow) -> String {
     say::cause(row, |millis| crate::cards::outside::ago(&millis))
 }
+
+/// What stands for a row in the address of an action.
+fn address(row: &OutboxRow) -> String {
+    match &*row.state {
+        "bad" => row.id.to_string(),
+        state => format!("{}.{}", segment(state), row.id),
+    }
+}

@@ -69,7 +69,7 @@ impl<T: Table> Outbox for Operators<T> {
         let (all, resume) = (all.map_err(unusable)?, request.resume.as_deref());
         let walk = Walk::new(
             &all,
-            &request.state,
+            selection::states_to_repair(&request),
             request.filter.clone(),
             resume.unwrap_or_default(),
         )?;

@@ -54,6 +54,11 @@ impl<T: Table> Operators<T> {
         };
         while let Some((at, state)) = walk.place() {
             let has_receivers = shared.progress_of(&at).is_some_and(|own| own.has_receivers);
+            // Such a row is fine, and only waits for a bad one.
+            if state == State::Waiting && !has_receivers && request.state.is_empty() {
+                walk.skip();
+                continue;
+            }
             // A relay can wait for its broker for long, and reads no rows in the other states.
             let needs_turn = has_receivers || matches!(state, State::Ready | State::Sent);
             let _turn = match shared.turns.get(&at).filter(|_| needs_turn) {

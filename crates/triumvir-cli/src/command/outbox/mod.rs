@@ -212,7 +212,7 @@ async fn repair(
     };
     let request = v1::RepairOutboxRequest {
         state: match selection.state.is_empty() && !all {
-            true => "later,waiting,bad".to_owned(),
+            true => String::new(),
             false => selection.states(for_search),
         },
         filter: selection.filter(),
@@ -234,7 +234,7 @@ async fn repair(
         let message =
             format!("{rows} of the {named} rows were {word}. The others are gone, or are not bad");
         let next = format!(
-            "`triumvir outbox list {} --state all` shows the rows. For a ready or sent one, add --state. For one at an \
+            "`triumvir outbox list {} --state all` shows the rows. For one that is not stuck, add its --state. For one at an \
              adapter, name that in place of the database",
             place.database
         );

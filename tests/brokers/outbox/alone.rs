@@ -1,0 +1,97 @@
+//! A database that uses only its outbox needs nothing of XA, and goes on by itself when it has lost writes.
+
+use anyhow::{Context as _, ensure};
+use triumvir_client::payload;
+use triumvir_tests::{Setup, wait};
+
+use super::rig::{ORDERS, Rig, Server, message};
+use crate::brokers::nats::EVENTS;
+
+/// Saves the server's files, or puts them `back`. To the cluster, that is a failover to a standby that lags.
+async fn copy_data(server: &mut Server, back: bool) -> anyhow::Result<()> {
+    macro_rules! copy {
+        ($server:expr) => {{
+            $server.stop().await?;
+            $server.copy_data(back).await?;
+            Ok($server.restart().await?)
+        }};
+    }
+    match server {
+        Server::Postgres(server) => copy!(server),
+        Server::Mysql(server) => copy!(server),
+    }
+}
+
+/// The journal of the broker is in the database, too. That loses the delivery of one row.
+async fn lose_writes(server: Server, flags: &[&str]) -> anyhow::Result<Rig> {
+    let setup = Setup::new()
+        .one_replica()
+        .hosted(&[ORDERS])
+        .replicas_with(&[&["--outbox", "orders=events"], flags].concat())
+        .args_of(EVENTS, &["--journal", &server.url()]);
+    let mut rig = Rig::start(server, setup).await?;
+    let mut all = Vec::new();
+    for data in ["first", "lost"] {
+        all.push(data);
+        rig.sql(&message("orders.new", "a", data)).await?;
+        rig.wait_stream(&all).await?;
+        rig.wait_no_batch().await?;
+        rig.system.wait_none_listed(EVENTS).await?;
+        rig.system.wait_settled().await?;
+        copy_data(&mut rig.server, data == "lost").await?;
+    }
+    rig.sql(&message("orders.new", "a", "after")).await?;
+    Ok(rig)
+}
+
+async fn goes_on(server: Server, flags: &[&str]) -> anyhow::Result<()> {
+    let rig = lose_writes(server, flags).await?;
+    rig.wait_stream(&["first", "lost", "after"]).await?;
+    rig.wait_finding("may be delivered again").await
+}
+
+/// Its server allows no prepared transactions, so it needs no setting.
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_goes_on_after_lost_writes() -> anyhow::Result<()> {
+    goes_on(Server::postgres().await?, &[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_goes_on_after_lost_writes() -> anyhow::Result<()> {
+    goes_on(Server::mysql().await?, &["--adapters-outbox-only"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_can_prepare_waits_for_an_operator() -> anyhow::Result<()> {
+    let server = triumvir_testkit::Postgres::start(&[]).await?;
+    let rig = lose_writes(Server::Postgres(server), &[]).await?;
+    rig.wait_finding("journal go-on").await?;
+    // Much longer than a journal that goes on by itself waits.
+    tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+    rig.wait_rows("ready:1").await
+}
+
+/// Proves: a table without transactions stops only distributed transactions, and those work when it is converted.
+#[tokio::test(flavor = "multi_thread")]
+async fn in_mysql_a_myisam_table_does_not_stop_the_outbox() -> anyhow::Result<()> {
+    let server = Server::mysql().await?;
+    let Server::Mysql(admin) = &server else {
+        anyhow::bail!("the server is MySQL");
+    };
+    let old = "create table orders.old (a int) engine = MyISAM; grant usage /*!80000 , xa_recover_admin */ on *.* to app";
+    admin.sql(old).await?;
+    let rig = Rig::hosted(server).await?;
+    rig.sql(&message("orders.new", "a", "1")).await?;
+    rig.wait_stream(&["1"]).await?;
+    let insert = || {
+        let part = payload(r#"{"sql": [{"text": "insert into old values (1)"}]}"#);
+        rig.system.client.transaction().at(ORDERS, part).commit()
+    };
+    let refused = insert().await.err().context("it has committed")?;
+    ensure!(
+        refused.to_string().contains("other than InnoDB"),
+        "{refused}"
+    );
+    rig.sql("alter table old engine = InnoDB").await?;
+    wait("a commit", async || Ok(insert().await.map(drop))).await
+}

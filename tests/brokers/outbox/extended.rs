@@ -1,0 +1,119 @@
+//! Rows with an earliest time, kept rows, and what is wrong around the table.
+
+use anyhow::ensure;
+use serde_json::json;
+use triumvir_tests::Setup;
+
+use super::rig::{Rig, Server, insert, message};
+use super::webhooks::{Partner, row, start};
+
+/// The same statement with an earliest time.
+fn not_before(statement: &str, time: &str) -> String {
+    let statement = statement.replacen("(at, part)", "(at, part, not_before)", 1);
+    format!("{}, {time})", &statement[..statement.len() - 1])
+}
+
+/// Proves: a table is extended while its relay runs, and no row then leaves before its time. Delivered rows are kept, found
+/// by their key, sent again, and deleted in the end.
+async fn rows_wait_for_their_time_and_are_kept(server: Server) -> anyhow::Result<()> {
+    let (a, b) = (
+        Partner::start(["200 OK"; 2]).await?,
+        Partner::start(["200 OK"; 2]).await?,
+    );
+    let setup = Setup::new()
+        .one_replica()
+        .replicas_with(&["--adapters-outbox-keep", "1h"]);
+    let rig = start(server, setup, &[("a", &a), ("b", &b)]).await?;
+    rig.sql(&message("orders.new", "k", "before")).await?;
+    rig.wait_rows("").await?;
+    rig.wait_finding("outbox-not-kept").await?;
+    rig.extend().await?;
+    let tomorrow = "now() + interval '1' day";
+    let rows = [
+        not_before(&message("orders.new", "k", "tomorrow"), tomorrow),
+        not_before(&row(&["a"], "k", "tomorrow"), tomorrow),
+        not_before(&row(&["a"], "k", "yesterday"), "now() - interval '1' day"),
+        message("orders.new", "order-42", "now"),
+        row(&["a", "b"], "order-42", "both"),
+    ];
+    rig.sql(&rows.join(";")).await?;
+    rig.wait_rows("later:2 sent:3").await?;
+    rig.wait_stream(&["before", "now"]).await?;
+    let found = rig.outbox("list", &["--key", "order-42"]).await?;
+    for (row, to) in [(0, json!(["orders.new"])), (1, json!(["a", "b"]))] {
+        let row = &found["rows"][row];
+        ensure!(
+            row["to"] == to && row["sent_ago_millis"].is_u64(),
+            "{found}"
+        );
+    }
+    ensure!(rig.outbox("list", &["--key", "order-4"]).await?["rows"] == json!([]));
+    let later = rig.outbox("list", &["--state", "later"]).await?;
+    ensure!(
+        later["rows"][0]["due_in_millis"].as_u64() > Some(23 * 3_600_000),
+        "{later}"
+    );
+
+    for to in ["orders.new", "b"] {
+        let again = ["--state", "sent", "--to", to, "--all"];
+        ensure!(rig.outbox("retry", &again).await?["retried"] == 1);
+    }
+    rig.wait_stream(&["before", "now", "now"]).await?;
+    b.wait_confirmed(&["both", "both"]).await?;
+    ensure!(b.ids("both").len() == 1 && a.confirmed().len() == 2);
+    rig.outbox("retry", &[&later["rows"][0]["id"].to_string()])
+        .await?;
+    rig.sql("update triumvir_outbox set not_before = now() + interval '1' second where at = 'hooks' and state = 'later'")
+        .await?;
+    rig.wait_rows("sent:5").await?;
+    rig.wait_stream(&["before", "now", "now", "tomorrow"])
+        .await?;
+    ensure!(a.ids("tomorrow").len() == 1);
+    rig.sql("update triumvir_outbox set sent_at = sent_at - interval '2' hour where at = 'hooks'")
+        .await?;
+    rig.wait_rows("sent:2").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn times_and_kept_rows_in_postgres() -> anyhow::Result<()> {
+    rows_wait_for_their_time_and_are_kept(Server::postgres().await?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn times_and_kept_rows_in_mysql() -> anyhow::Result<()> {
+    rows_wait_for_their_time_and_are_kept(Server::mysql().await?).await
+}
+
+fn of_tenant(table: &str) -> String {
+    let row = insert("events", "{}").replace("triumvir_outbox", "tenant.triumvir_outbox");
+    format!("create schema tenant; create table tenant.triumvir_outbox {table}; {row}")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tenants_and_public_rights_in_postgres_are_findings() -> anyhow::Result<()> {
+    let rig = Rig::hosted(Server::postgres().await?).await?;
+    rig.sql(&of_tenant("(like triumvir_outbox including all)"))
+        .await?;
+    rig.sql("create role anon; grant insert on triumvir_outbox to anon")
+        .await?;
+    rig.wait_finding("tenant.triumvir_outbox").await?;
+    rig.wait_finding("may write triumvir_outbox").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tenants_and_public_rights_in_mysql_are_findings() -> anyhow::Result<()> {
+    let rig = Rig::hosted(Server::mysql().await?).await?;
+    let Server::Mysql(server) = &rig.server else {
+        anyhow::bail!("the rig has MySQL");
+    };
+    let tenant = of_tenant("like orders.triumvir_outbox");
+    server
+        .sql(&format!("{tenant}; grant select on tenant.* to app"))
+        .await?;
+    let public = "select 1 /*M!101100 + 1 */";
+    if server.sql(public).await?.trim() == "2" {
+        server.sql("grant insert on orders.* to public").await?;
+        rig.wait_finding("PUBLIC may write").await?;
+    }
+    rig.wait_finding("`tenant`.triumvir_outbox").await
+}
