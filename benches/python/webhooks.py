@@ -40,6 +40,8 @@ class Receiver:
     def __init__(self, lab: Lab) -> None:
         self.port, self.delays = next(lab.ports), list[float]()
         listener = lab.enter_context(socket.create_server((HOST, self.port)))
+        # Otherwise the thread that waits there would keep the port.
+        lab.callback(listener.shutdown, socket.SHUT_RDWR)
         threading.Thread(target=self.accept, args=[listener], daemon=True).start()
 
     def accept(self, listener: socket.socket) -> None:

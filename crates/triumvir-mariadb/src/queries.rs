@@ -6,8 +6,10 @@ use triumvir_adapter::database::{Dialect, Queries, TextRow};
 use crate::Mariadb;
 use crate::connect::connection::{Connection, DatabaseError};
 
-/// Those of each new connection. The server's defaults may show uncommitted rows, garble text, or repeat an hour.
-const SETTINGS: &str = "SET NAMES utf8mb4; SET time_zone = '+00:00'; SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+/// Those of each new connection. The server's defaults may show uncommitted rows, garble text, repeat an hour, or wait for a
+/// locked row for long.
+const SETTINGS: &str = "SET NAMES utf8mb4; SET time_zone = '+00:00', innodb_lock_wait_timeout = 1; \
+    SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 
 impl Queries for Mariadb {
     const DIALECT: Dialect = Dialect::Mysql;

@@ -122,7 +122,7 @@ impl<B: Broker> Messages<B> {
         OutboxServer<impl Outbox + use<B>>,
         DeliveriesServer<impl Deliveries + use<B>>,
     ) {
-        let deliveries = DeliveriesServer::new(Sender(self.shared.clone()));
+        let deliveries = DeliveriesServer::new(Sender::new(self.shared.clone()));
         (
             OutboxServer::new(Operators(self.shared.clone())),
             deliveries.max_decoding_message_size(RESPONSE_BYTES_MAX),

@@ -151,7 +151,7 @@ fn failing<T>(shared: &Shared<T>) -> Option<Finding> {
         &format!("{first}: {answer}"),
         &format!(
             "`triumvir outbox status {name}` shows each receiver's backlog and last answer. If one has left for good, \
-             `triumvir outbox drop {name} --to RECEIVER --all` gives its rows up"
+             `triumvir outbox drop {name} --to RECEIVER --all --because TEXT` gives its rows up"
         ),
     ))
 }
@@ -230,6 +230,9 @@ async fn measure(table: &impl Table, at: &str, progress: &Progress) -> Answer<[u
     let (mut counts, mut oldest) = ([0; 3], 0);
     for (count, range) in counts.iter_mut().zip(ranges) {
         *count = table.tally(range, COUNT_MAX).await?.count;
+        if range.state == State::Bad {
+            *count += progress.partly_bad;
+        }
         gauge!("triumvir_outbox_rows", "destination" => at.to_owned(), "state" => range.state.word())
             .set(*count as f64);
         let is_due =

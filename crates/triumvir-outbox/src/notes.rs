@@ -10,6 +10,11 @@ use crate::table::{Answer, Created, Group, Marked, Row, State, Table};
 
 /// How notes begin. The database groups rows by the list that follows.
 pub(crate) const BEGIN: &str = r#"{"to":["#;
+/// No receiver has this in its name.
+const ENDED: &str = "!";
+/// What the notes of a row have if some of its retries have ended, and if some of its messages are confirmed.
+pub(crate) const HAS_ENDED: &str = r#""ended":true"#;
+pub(crate) const HAS_CONFIRMED: &str = r#""confirmed":"#;
 /// How many characters of a cause are kept, and of all answers of one row. MySQL's column has 64 KiB.
 const CAUSE_MAX: usize = 1000;
 const ANSWERS_MAX: usize = 8000;
@@ -17,13 +22,15 @@ const ANSWERS_MAX: usize = 8000;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Notes {
-    /// The receivers that have not confirmed all their messages.
-    pub(crate) to: BTreeSet<String>,
+    /// The receivers that have not confirmed all their messages. [`ENDED`] follows one whose retries have ended.
+    to: BTreeSet<String>,
     /// When the time of the retries began, in seconds since the Unix epoch.
     since: u64,
-    /// The numbers of the messages that are confirmed, and of those that an operator has dropped.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) confirmed: BTreeSet<u32>,
+    /// When each message was confirmed, by its number, in milliseconds since the Unix epoch. A row that is kept lacks the
+    /// last ones, whose time is its own.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) confirmed: BTreeMap<u32, i64>,
+    /// The numbers of the messages that an operator has dropped.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) dropped: BTreeSet<u32>,
     /// By receiver.
@@ -52,11 +59,12 @@ pub(crate) fn storable(cause: &str) -> String {
     cause.chars().take(CAUSE_MAX).map(escape).collect()
 }
 
-/// The receivers for which the rows of `group` wait.
-pub(crate) fn receivers(group: &Group) -> impl Iterator<Item = &str> {
+/// The receivers that lack the rows of `group`, and whether their retries have ended.
+pub(crate) fn receivers(group: &Group) -> impl Iterator<Item = (&str, bool)> {
     let list = group.head.strip_prefix(BEGIN).unwrap_or_default();
     let names = list.split(',').map(|name| name.trim_matches('"'));
-    names.filter(|name| !name.is_empty())
+    let names = names.filter(|name| !name.is_empty());
+    names.map(|name| (name.trim_end_matches(ENDED), name.ends_with(ENDED)))
 }
 
 impl Notes {
@@ -90,22 +98,44 @@ impl Notes {
 
     /// Whether this message is still to be delivered.
     pub(crate) fn is_open(&self, head: &Head) -> bool {
-        !self.confirmed.contains(&head.number) && !self.dropped.contains(&head.number)
+        !self.confirmed.contains_key(&head.number) && !self.dropped.contains(&head.number)
     }
 
     pub(crate) fn has_ended(&self, to: &str) -> bool {
         self.failed.get(to).is_some_and(|failed| failed.ended)
     }
 
+    /// The receivers that lack a message.
+    pub(crate) fn receivers(&self) -> impl Iterator<Item = &str> {
+        self.to.iter().map(|name| name.trim_end_matches(ENDED))
+    }
+
+    /// Whether the retries have ended for one of those.
+    pub(crate) fn is_partly_bad(&self) -> bool {
+        self.to.iter().any(|name| name.ends_with(ENDED))
+    }
+
+    /// The state of one message of a row in the state `of_row`. `None` if it is dropped.
+    pub(crate) fn state_of(&self, head: &Head, of_row: State) -> Option<State> {
+        match of_row {
+            _ if self.dropped.contains(&head.number) => None,
+            _ if self.confirmed.contains_key(&head.number) => Some(State::Sent),
+            State::Waiting if self.has_ended(&head.to) => Some(State::Bad),
+            state => Some(state),
+        }
+    }
+
     /// Brings the list of the receivers up to date. Returns the state of the row, or `None` if nothing is left to deliver.
     pub(crate) fn sum_up(&mut self, heads: &[Head]) -> Option<State> {
         let open = heads.iter().filter(|head| self.is_open(head));
-        self.to = open.map(|head| head.to.clone()).collect();
+        let name =
+            |head: &Head| head.to.clone() + if self.has_ended(&head.to) { ENDED } else { "" };
+        self.to = open.map(name).collect();
         let share = ANSWERS_MAX / self.failed.len().max(1);
         for failed in self.failed.values_mut() {
             failed.answer = failed.answer.chars().take(share).collect();
         }
-        let is_over = self.to.iter().all(|to| self.has_ended(to));
+        let is_over = self.to.iter().all(|to| to.ends_with(ENDED));
         (!self.to.is_empty()).then_some(if is_over { State::Bad } else { State::Waiting })
     }
 
@@ -131,9 +161,9 @@ impl Changes {
         }
     }
 
-    pub(crate) fn retire(&mut self, row: &Row) {
-        self.retired.0.push(row.id);
-        self.retired.1.push(row.created);
+    pub(crate) fn retire(&mut self, id: i64, created: i64) {
+        self.retired.0.push(id);
+        self.retired.1.push(created);
     }
 
     pub(crate) fn delete(&mut self, row: &Row) {
@@ -147,7 +177,9 @@ impl Changes {
             table.mark(at, (from, *to), rows).await?;
         }
         let ((retired, times), (deleted, created)) = (&self.retired, &self.deleted);
-        table.retire(at, retired, Created::Exactly(times)).await?;
+        table
+            .retire(at, &[from], retired, Created::Exactly(times))
+            .await?;
         let created = Created::Exactly(created);
         table.delete(at, &[from], deleted, created).await
     }

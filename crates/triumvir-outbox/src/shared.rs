@@ -66,6 +66,8 @@ pub(crate) struct Progress {
     pub(crate) has_receivers: bool,
     /// The last answer of each receiver at which messages wait because of one, and since when that is so.
     pub(crate) failures: BTreeMap<String, (Instant, String)>,
+    /// How many waiting rows have a message whose retries have ended.
+    pub(crate) partly_bad: u64,
     /// Set when an operator has changed rows, with the receivers whose rows were retried.
     pub(crate) changed: Option<BTreeSet<String>>,
     /// Set when the table may have changed since the monitor has last looked.
@@ -89,6 +91,7 @@ impl Default for Progress {
             address: None,
             has_receivers: false,
             failures: BTreeMap::new(),
+            partly_bad: 0,
             changed: None,
             is_stirred: true,
         }

@@ -214,14 +214,15 @@ pub trait Table: Send + Sync + 'static {
     /// Some destinations of rows that are not among the sorted `known` ones.
     fn others(&self, known: &[&str]) -> impl Future<Output = Answer<Vec<String>>> + Send;
 
-    /// Deletes or keeps the rows `ids`, which are delivered.
+    /// Like [`delete`](Self::delete), for rows that are delivered. It may keep them in the state `sent`.
     fn retire(
         &self,
         at: &str,
+        states: &[State],
         ids: &[i64],
         created: Created<'_>,
     ) -> impl Future<Output = Answer<()>> + Send {
-        self.delete(at, &State::LIVE, ids, created)
+        self.delete(at, states, ids, created)
     }
 
     /// Whether it has the columns for the earliest time and for kept rows.
@@ -242,6 +243,16 @@ pub trait Table: Send + Sync + 'static {
     /// Some tables of the same name in other schemas that have rows, and no relay.
     fn namesakes(&self) -> impl Future<Output = Answer<Vec<String>>> + Send {
         async { Ok(Vec::new()) }
+    }
+
+    /// Those of the rows `ids` that an open transaction has locked.
+    fn locked(
+        &self,
+        _at: &str,
+        _: State,
+        _ids: &[i64],
+    ) -> impl Future<Output = Answer<BTreeSet<i64>>> + Send {
+        async { Ok(BTreeSet::new()) }
     }
 
     /// Like [`read`](Self::read), for the rows that pass a filter. The simulator's table lacks this and the next two

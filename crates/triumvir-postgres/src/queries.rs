@@ -8,7 +8,7 @@ use crate::adapter::PostgresAdapter;
 use crate::connect::connection::{Connection, DatabaseError};
 
 /// Those of each new connection. The server must not go on with a statement that the adapter has given up.
-const SETTINGS: &str = "set default_transaction_isolation = 'read committed'; set lock_timeout = '3s'; \
+const SETTINGS: &str = "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'; \
     set enable_seqscan = off; set enable_bitmapscan = off; set jit = off";
 
 impl PostgresAdapter {

@@ -8,7 +8,7 @@ use redis::RedisError;
 use redis::aio::MultiplexedConnection;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use triumvir_messages::records::{Batch, Blame, Connection, Failure, Found, Record, Route};
 use triumvir_messages::{BrokerError, Mark};
 use uuid::Uuid;
@@ -26,14 +26,16 @@ const FENCE: &str =
 /// How often the connection is tested.
 const PING_EVERY: Duration = Duration::from_secs(1);
 /// After so many tests, the server is asked for its settings again.
-const PINGS_PER_LOOK: u32 = 10;
+const PINGS_PER_LOOK: u64 = 10;
+/// How long the server may take for a test.
+const SILENT_MAX: Duration = Duration::from_secs(5);
 
 /// An open connection to a Redis or Valkey server.
 #[derive(Debug)]
 pub struct RedisConnection {
     server: MultiplexedConnection,
     /// Set if Sentinels have named the server.
-    watched: Option<Watched>,
+    watched: Option<Arc<Watched>>,
     caution: watch::Receiver<Option<String>>,
     /// The name of the participant's hash.
     hash: String,
@@ -68,18 +70,8 @@ impl RedisConnection {
             // This covers a batch of the former connection, whose receipt is read next.
             watched.confirm(&server).await?;
         }
-        let (pinged, (cautions, caution)) = (server.clone(), watch::channel(None));
-        let pings = tokio::spawn(async move {
-            loop {
-                cautions.send_replace(caution::ask(&pinged).await);
-                for _ in 0..PINGS_PER_LOOK {
-                    if ping(&pinged).await.is_err() {
-                        return;
-                    }
-                    sleep(PING_EVERY).await;
-                }
-            }
-        });
+        let (watched, (cautions, caution)) = (watched.map(Arc::new), watch::channel(None));
+        let pings = tokio::spawn(keep_watch(server.clone(), watched.clone(), cautions));
         Ok(Self {
             server,
             watched,
@@ -248,6 +240,30 @@ impl Connection for RedisConnection {
 impl Drop for RedisConnection {
     fn drop(&mut self) {
         self.pings.abort();
+    }
+}
+
+/// Ends when the server is gone or silent, or is no longer the primary. An idle connection would not notice the last two.
+async fn keep_watch(
+    server: MultiplexedConnection,
+    watched: Option<Arc<Watched>>,
+    cautions: watch::Sender<Option<String>>,
+) {
+    for round in 0_u64.. {
+        let look = async {
+            if round % PINGS_PER_LOOK == 0 {
+                cautions.send_replace(caution::ask(&server).await);
+            }
+            ping(&server).await.map_err(lost)?;
+            match &watched {
+                Some(watched) => watched.check().await.map(drop),
+                None => Ok(()),
+            }
+        };
+        if !matches!(timeout(SILENT_MAX, look).await, Ok(Ok(()))) {
+            return;
+        }
+        sleep(PING_EVERY).await;
     }
 }
 

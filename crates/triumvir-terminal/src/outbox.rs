@@ -58,13 +58,12 @@ impl Holder {
         whole
             .rows
             .sort_by_key(|row| (row.destination.clone(), row.id));
-        whole
-            .rows
-            .dedup_by_key(|row| (row.destination.clone(), row.id));
         let lists = whole
             .rows
             .chunk_by(|one, next| one.destination == next.destination);
-        let firsts = lists.flat_map(|rows| rows.iter().take(request.limit as usize));
+        // A row has an entry for each state of its messages.
+        let by_id = lists.map(|rows| rows.chunk_by(|one, next| one.id == next.id));
+        let firsts = by_id.flat_map(|rows| rows.take(request.limit as usize).flatten());
         whole.rows = firsts.cloned().collect();
         Ok(Some(whole).filter(|one| !one.destinations.is_empty()))
     }
@@ -136,11 +135,12 @@ pub fn backlog(one: &v1::OutboxReceiver) -> [String; 2] {
     [one.waiting, one.bad].map(|rows| view::grouped(rows) + if one.has_more { "+" } else { "" })
 }
 
-/// Receivers or keys on one line.
+/// Receivers or keys on one line. It ends with `…` if there are many.
 #[doc(hidden)]
 #[must_use]
 pub fn list(all: &[String]) -> String {
-    view::plain(&all.join(", "))
+    let (first, rest) = all.split_at(all.len().min(10));
+    view::plain(&first.join(", ")) + if rest.is_empty() { "" } else { ", …" }
 }
 
 /// What has become of a row, or what it waits for. `time` shows milliseconds.

@@ -282,3 +282,127 @@ async fn messages_at_the_adapter_are_in_the_same_view() -> anyhow::Result<()> {
     ensure!(!status.contains("critical"), "{status}");
     Ok(())
 }
+
+/// Proves: the notes that this format has written are understood, and so is a row that an earlier release has left waiting.
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_notes_are_understood() -> anyhow::Result<()> {
+    let (a, b) = (
+        Partner::start([OK; 2]).await?,
+        Partner::start([OK; 2]).await?,
+    );
+    let (setup, partners) = (Setup::new().one_replica(), [("a", &a), ("b", &b)]);
+    let rig = start(Server::postgres().await?, setup, &partners).await?;
+    let stored = [
+        (
+            "waiting",
+            r#"{"to":["b"],"since":1799000000,"confirmed":{"1":1799000000000},"failed":{"b":{"attempts":2,"answer":"503"}}}"#,
+        ),
+        (
+            "waiting",
+            r#"{"to":["a"],"since":1799000000,"dropped":[2]}"#,
+        ),
+        (
+            "bad",
+            r#"{"to":["b!"],"since":1799000000,"confirmed":{"1":1799000000000},"failed":{"b":{"attempts":9,"answer":"410","ended":true}}}"#,
+        ),
+        ("waiting", "it waits for the bad row 3"),
+    ];
+    let mut statements = Vec::new();
+    for (id, (state, error)) in (1..).zip(stored) {
+        statements.push(row(&["a", "b"], "k", &id.to_string()));
+        statements.push(format!(
+            "update triumvir_outbox set state = '{state}', error = '{error}', created = '2027-01-01 00:00Z' where id = {id}"
+        ));
+    }
+    rig.sql(&statements.join(";")).await?;
+    a.wait_confirmed(&["2", "4"]).await?;
+    b.wait_confirmed(&["1"]).await?;
+    wait_backlog(&rig, "b:1/1").await?;
+    let ids = b.ids("1");
+    ensure!(
+        ids.iter()
+            .eq(["01a2ce8b-d400-7000-8012-5d9250be8b4d/hooks/2"]),
+        "{ids:?}"
+    );
+    Ok(())
+}
+
+/// Proves: while a row waits for one receiver, its message to another is found as sent and can be sent again, and that to a
+/// third is bad, and is retried with all bad rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_webhook_of_a_row_has_its_own_state() -> anyhow::Result<()> {
+    let (good, picky) = (
+        Partner::start([OK; 2]).await?,
+        Partner::start(["422 No"; 2]).await?,
+    );
+    let busy = Partner::start(["429 Later\r\nretry-after: 3600"; 2]).await?;
+    let setup = Setup::new()
+        .one_replica()
+        .args_of("hooks", &["--retry-for", "1s"]);
+    let partners = [("good", &good), ("picky", &picky), ("busy", &busy)];
+    let rig = start(Server::postgres().await?, setup, &partners).await?;
+    rig.sql(&row(&["good", "picky", "busy"], "k", "1")).await?;
+    wait_backlog(&rig, "busy:1/0 picky:0/1").await?;
+    rig.wait_finding("outbox-bad-rows").await?;
+    let listed = rig.outbox("list", &["--key", "k"]).await?;
+    let line = |at: usize| {
+        format!(
+            "{} {}",
+            listed["rows"][at]["state"], listed["rows"][at]["to"]
+        )
+    };
+    let lines = [0, 1, 2].map(line).join(", ").replace('"', "");
+    ensure!(
+        lines == "bad [picky], sent [good], waiting [busy]",
+        "{listed}"
+    );
+    ensure!(
+        listed["rows"][1]["sent_ago_millis"].as_u64() > Some(500),
+        "{listed}"
+    );
+    picky.recover();
+    ensure!(rig.outbox("retry", &["--all"]).await?["retried"] == 1);
+    picky.wait_confirmed(&["1"]).await?;
+    rig.outbox("retry", &["--to", "good", "--state", "sent", "--all"])
+        .await?;
+    good.wait_confirmed(&["1", "1"]).await?;
+    wait_backlog(&rig, "busy:1/0").await
+}
+
+/// Proves: a waiting row that an open transaction has locked holds up only its own key.
+async fn a_locked_row_delays_no_other(server: Server) -> anyhow::Result<()> {
+    let (good, picky) = (
+        Partner::start([OK; 2]).await?,
+        Partner::start(["422 No"; 2]).await?,
+    );
+    let partners = [("good", &good), ("picky", &picky)];
+    let rig = start(server, Setup::new().one_replica(), &partners).await?;
+    rig.sql(&row(&["picky"], "k", "1")).await?;
+    wait_backlog(&rig, "picky:1/0").await?;
+    let mut editor = rig.session().await?;
+    editor
+        .run("set session transaction isolation level read committed")
+        .await?;
+    editor
+        .run("begin; update triumvir_outbox set part = concat(part, ' ') where id = 1")
+        .await?;
+    picky.recover();
+    picky.wait_confirmed(&["1"]).await?;
+    rig.sql(&[row(&["picky"], "k", "2"), row(&["good"], "k", "3")].join(";"))
+        .await?;
+    good.wait_confirmed(&["3"]).await?;
+    ensure!(picky.confirmed() == ["1"]);
+    editor.run("commit").await?;
+    picky.wait_confirmed(&["1", "2"]).await?;
+    rig.wait_rows("").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_row_in_postgres() -> anyhow::Result<()> {
+    a_locked_row_delays_no_other(Server::postgres().await?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_row_in_mysql() -> anyhow::Result<()> {
+    a_locked_row_delays_no_other(Server::mysql().await?).await
+}

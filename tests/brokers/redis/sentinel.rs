@@ -165,3 +165,22 @@ async fn lost_writes_are_a_finding() -> anyhow::Result<()> {
     shop.write(&[publish("list:jobs", "3")]).await?;
     shop.expect("lrange jobs 0 9", "3 1").await
 }
+
+/// Proves: an idle adapter leaves a primary that hangs, although no batch fails there. A vote on a new list needs that.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_adapter_leaves_a_silent_primary() -> anyhow::Result<()> {
+    let (primary, replica) = pair().await?;
+    let sentinel = Sentinel::watch(&primary, 5000).await?;
+    let url = format!("redis+sentinel://127.0.0.1:{}/main", sentinel.port);
+    let adapter = Adapter::start(Setup::new().one_replica(), url).await?;
+    adapter.publish(&[publish("list:old", "1")]).await?;
+    adapter.drain().await?;
+    primary.command(&["client", "pause", "3600000"]).await?;
+    sentinel
+        .wait_for("get-master-addr-by-name", &port(&replica))
+        .await?;
+    adapter.publish(&[publish("list:new", "2")]).await?;
+    adapter.drain().await?;
+    ensure!(replica.command(&["rpop", "new"]).await? == "2");
+    Ok(())
+}

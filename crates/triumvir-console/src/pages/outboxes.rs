@@ -206,7 +206,12 @@ fn card(look: &Look, outboxes: &[Outbox<'_>], selected: &str) -> Card {
         let heading = format!("Rows for {} cannot be delivered", view::plain(&one.name));
         Card::new(Tone::Warn, heading).says("", "They stay in the table until the cause is gone.")
     } else if let Some(one) = receivers.find(|one| !one.answer.is_empty()) {
-        let heading = format!("Messages to {} are not confirmed", view::plain(&one.name));
+        let others = receivers.any(|one| !one.answer.is_empty());
+        let others = if others { " and others" } else { "" };
+        let heading = format!(
+            "Messages to {}{others} are not confirmed",
+            view::plain(&one.name)
+        );
         Card::new(Tone::Warn, heading).says("", "They wait, and are retried.")
     } else if let Some(one) = unread(true) {
         let heading = format!(
@@ -234,8 +239,9 @@ impl Outbox<'_> {
     fn rows(&self, at: &OutboxDestination) -> (Vec<&OutboxRow>, Option<i64>) {
         let all = self.described.rows.iter();
         let mut rows: Vec<_> = all.filter(|row| row.destination == at.name).collect();
+        // A row has an entry for each state of its messages, and they stay together.
         let next = (rows.len() > ROWS).then(|| rows[ROWS - 1].id);
-        rows.truncate(ROWS);
+        rows.retain(|row| next.is_none_or(|last| row.id <= last));
         (rows, next)
     }
 

@@ -9,16 +9,20 @@ use triumvir_messages::records::Undelivered;
 use triumvir_wire::v1::{DeliverResponse, DeliveryResult};
 
 use super::lane::Id;
-use super::{Courier, next_of};
+use super::{Attempt, Courier, next_of};
 use crate::notes::{Changes, Notes, storable};
 use crate::part;
 use crate::table::{Answer, Range, Row, State, Table};
+
+/// How often locked rows are looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What is to be written, by row: the number of a message, its receiver, and what has happened.
 pub(super) type Facts = BTreeMap<i64, Vec<(u32, String, Fact)>>;
 
 pub(super) enum Fact {
-    Confirmed,
+    /// With the time of its row, if that has no other message.
+    Confirmed(Option<i64>),
     /// With the answer.
     Failed(String),
     /// The retries end, with the receiver's last answer.
@@ -29,23 +33,71 @@ impl Courier {
     /// Takes the answers that have come, and writes them. Returns how many rows are delivered now, and why the adapter has
     /// failed, if it has.
     pub(crate) async fn record(&mut self, table: &impl Table) -> Answer<(usize, Option<String>)> {
-        let (mut failure, mut delivered) = (None, 0);
+        let mut failure = None;
         let more = std::iter::from_fn(|| self.attempts.try_join_next()).flatten();
         let ended: Vec<_> = std::mem::take(&mut self.ended)
             .into_iter()
             .chain(more)
             .collect();
-        for (id, name, answer) in ended {
+        for Attempt {
+            id,
+            receiver,
+            only_of,
+            answer,
+        } in ended
+        {
+            let lane = self.lanes.entry(receiver.clone()).or_default();
             match answer {
-                Ok(answer) => self.note(id, &name, answer),
-                Err(why) => {
-                    self.lanes.entry(name).or_default().queue.put_back(id);
-                    failure = Some(why);
+                Ok(answer) if answer.result() != DeliveryResult::Unsent => {
+                    self.note((id, only_of), &receiver, answer)
+                }
+                unsent => {
+                    lane.ahead = 0;
+                    lane.queue.put_back(id);
+                    failure = unsent.err().or(failure);
                 }
             }
         }
-        let (at, ids) = (self.at.clone(), Vec::from_iter(self.facts.keys().copied()));
-        let mut range = Range::all(&at, State::Waiting);
+        let delivered = self.write_unlocked(table).await?;
+        self.survey.watch(self.bad.tally);
+        Ok((delivered, failure))
+    }
+
+    /// An operator who edits a row in an open transaction must not hold the other rows up. A write waits for such a row
+    /// once. Its facts then stay in memory until it is free.
+    async fn write_unlocked(&mut self, table: &impl Table) -> Answer<usize> {
+        let (locked, next_look) = &mut self.locked;
+        if !locked.is_empty() && Instant::now() >= *next_look {
+            let ids = Vec::from_iter(locked.iter().copied());
+            *locked = table.locked(&self.at, State::Waiting, &ids).await?;
+            *next_look = Instant::now() + LOOK_EVERY;
+        }
+        let why = match self.write(table).await {
+            Ok(delivered) => return Ok(delivered),
+            Err(why) => why,
+        };
+        match table
+            .locked(&self.at, State::Waiting, &self.unwritten())
+            .await
+        {
+            Ok(locked) if !locked.is_empty() => {
+                self.locked.0.extend(locked);
+                self.write(table).await
+            }
+            _ => Err(why),
+        }
+    }
+
+    fn unwritten(&self) -> Vec<i64> {
+        let all = self.facts.keys().copied();
+        all.filter(|id| !self.locked.0.contains(id)).collect()
+    }
+
+    /// Returns how many rows are delivered.
+    async fn write(&mut self, table: &impl Table) -> Answer<usize> {
+        let mut delivered = self.retire_simple_rows(table).await?;
+        let (at, ids) = (self.at.clone(), self.unwritten());
+        let (mut range, mut rest) = (Range::all(&at, State::Waiting), &ids[..]);
         while let Some(rows) = next_of(table, &mut range, &ids).await? {
             let mut changes = Changes::default();
             for row in &rows {
@@ -53,27 +105,44 @@ impl Courier {
             }
             let written = changes.write(table, &at, State::Waiting).await;
             written.inspect_err(|_| self.survey.doubt())?;
-            self.release(range.after);
+            let done;
+            (done, rest) = rest.split_at(rest.partition_point(|id| *id <= range.after));
+            done.iter().for_each(|id| self.release(*id));
         }
-        self.survey.watch(self.bad.tally);
-        Ok((delivered, failure))
+        Ok(delivered)
     }
 
-    fn note(&mut self, id: Id, name: &str, answer: DeliverResponse) {
-        self.link.terms = answer.terms.unwrap_or(self.link.terms);
+    /// Most rows have one message, and need not be read for its confirmation. Returns their number.
+    async fn retire_simple_rows(&mut self, table: &impl Table) -> Answer<usize> {
+        let (mut changes, mut ids) = (Changes::default(), Vec::new());
+        for id in self.unwritten() {
+            if let [(_, _, Fact::Confirmed(Some(created)))] = self.facts[&id][..] {
+                changes.retire(id, created);
+                ids.push(id);
+            }
+        }
+        changes.write(table, &self.at, State::Waiting).await?;
+        ids.iter().for_each(|id| self.release(*id));
+        Ok(ids.len())
+    }
+
+    fn note(&mut self, (id, only_of): (Id, Option<i64>), name: &str, answer: DeliverResponse) {
         let mut add = |(row, number): Id, fact| {
             let facts = self.facts.entry(row).or_default();
             facts.push((number, name.to_owned(), fact));
         };
         let (result, why) = (answer.result(), storable(&answer.why));
         let failure = match result {
-            DeliveryResult::Confirmed => return add(id, Fact::Confirmed),
+            DeliveryResult::Confirmed => return add(id, Fact::Confirmed(only_of)),
             DeliveryResult::Down => Undelivered::away(answer.why),
             _ => Undelivered::refused(answer.why),
         };
         let failure = failure.retry_after(Duration::from_millis(answer.retry_after_millis));
         let lane = self.lanes.entry(name.to_owned()).or_default();
         lane.queue.fail(id, &failure);
+        if result == DeliveryResult::Down {
+            lane.ahead = 0;
+        }
         lane.shed(id);
         let since = lane.failure.take().map(|(since, _)| since);
         lane.failure = Some((since.unwrap_or_else(Instant::now), failure.why().to_owned()));
@@ -92,9 +161,10 @@ impl Courier {
     /// Adds the facts about `row` to its notes. Returns whether it is delivered.
     fn apply(&mut self, row: &Row, changes: &mut Changes) -> bool {
         let (heads, mut notes) = (part::heads(row), Notes::of(row).unwrap_or_default());
+        self.partly_bad = self.partly_bad.saturating_sub(notes.is_partly_bad().into());
         for (number, name, fact) in self.facts.get(&row.id).into_iter().flatten() {
             let (Fact::Failed(answer) | Fact::Ended(answer)) = fact else {
-                notes.confirmed.insert(*number);
+                notes.confirmed.insert(*number, row.now / 1000);
                 continue;
             };
             let failed = notes.failed.entry(name.clone()).or_default();
@@ -108,22 +178,22 @@ impl Courier {
             }
         }
         self.conclude(row, &heads, &mut notes, changes);
-        notes.to.is_empty()
+        notes.receivers().next().is_none()
     }
 
-    /// Lets the lanes go on behind the messages whose facts are written, or whose rows are gone.
-    fn release(&mut self, up_to: i64) {
-        while let Some(entry) = self.facts.first_entry().filter(|one| *one.key() <= up_to) {
-            let (row, facts) = entry.remove_entry();
-            for (number, name, fact) in facts {
-                let (lane, id) = (self.lanes.entry(name).or_default(), (row, number));
-                match fact {
-                    Fact::Confirmed => lane.queue.confirm(id),
-                    Fact::Ended(_) => {}
-                    Fact::Failed(_) => continue,
+    /// Lets the lanes go on behind a row whose facts are written, or that is gone.
+    fn release(&mut self, row: i64) {
+        for (number, name, fact) in self.facts.remove(&row).unwrap_or_default() {
+            let (lane, id) = (self.lanes.entry(name).or_default(), (row, number));
+            match fact {
+                Fact::Confirmed(_) => {
+                    lane.queue.confirm(id);
+                    lane.ahead += 1;
                 }
-                lane.end(id);
+                Fact::Ended(_) => {}
+                Fact::Failed(_) => continue,
             }
+            lane.end(id);
         }
     }
 }

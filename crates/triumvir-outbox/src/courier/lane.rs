@@ -14,11 +14,16 @@ use crate::table::{Answer, FIRST, Filter, Range, Row, State, Table, Tally, next_
 /// How many messages a lane holds. A receiver that refuses so many gets no later ones.
 const SIZE_MAX: usize = 5000;
 
+/// How many messages are sent ahead at most, for each that may be on its way.
+const AHEAD_MAX: usize = 15;
+
 /// The id of a row, and the number of one of its messages.
 pub(super) type Id = (i64, u32);
 
 pub(super) struct Lane {
     pub(super) queue: Queue<Id>,
+    /// How many messages are sent ahead, and queue up at the adapter. It grows with each confirmation.
+    pub(super) ahead: usize,
     /// It has seen the rows up to `cursor`, and none above `last` is for its receiver.
     cursor: i64,
     last: i64,
@@ -81,6 +86,7 @@ impl Default for Lane {
     fn default() -> Self {
         Self {
             queue: Queue::default(),
+            ahead: 0,
             cursor: FIRST,
             last: FIRST,
             left_out: HashMap::new(),
@@ -90,6 +96,11 @@ impl Default for Lane {
 }
 
 impl Lane {
+    /// How many messages may await their answer, if `max` may be on their way to the receiver.
+    pub(super) fn depth(&self, max: usize) -> usize {
+        max + self.ahead.min(max.saturating_mul(AHEAD_MAX))
+    }
+
     /// Notes that the table has rows for it among these ids.
     pub(super) fn expect(&mut self, (first, last): (i64, i64)) {
         self.cursor = match self.cursor >= self.last {

@@ -1,27 +1,50 @@
 //! The calls to the adapter of the webhooks, which has the URLs and the secrets.
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use futures::channel::mpsc;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tonic::{Status, Streaming};
 use triumvir_client::{Credentials, TxnId};
 use triumvir_transport::{Expected, Role, Timeouts};
 use triumvir_wire::v1::deliveries_client::DeliveriesClient;
-use triumvir_wire::v1::{self, DeliverResponse, DeliveryResult};
+use triumvir_wire::v1::{self, DeliverRequest, DeliverResponse, DeliveryResult};
 use triumvir_wire::{Failure, ids};
 
+use crate::shared::lock;
 use crate::table::{Answer, Row};
 
 /// How long the adapter may take, beside the time for its receiver.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A connection to the holder of the adapter.
+/// Who waits for a response, by its tag. When the stream has ended, the reason.
+type Awaited = Arc<Mutex<Answer<HashMap<u64, oneshot::Sender<DeliverResponse>>>>>;
+
+/// A stream to the holder of the adapter. When this is dropped, the responses that are due still come.
 pub(crate) struct Link {
-    client: DeliveriesClient<triumvir_transport::Link>,
     pub(crate) address: String,
-    pub(super) terms: v1::DeliveryTerms,
-    /// Set when another copy is the holder, so that no answer is awaited from this one.
-    is_replaced: watch::Sender<bool>,
+    terms: v1::DeliveryTerms,
+    requests: mpsc::UnboundedSender<DeliverRequest>,
+    awaited: Awaited,
+    next_tag: u64,
+}
+
+async fn read(mut responses: Streaming<DeliverResponse>, awaited: Awaited) {
+    let why = loop {
+        match responses.message().await {
+            Ok(Some(response)) => {
+                let waiter =
+                    (lock(&awaited).as_mut().ok()).and_then(|all| all.remove(&response.tag));
+                let _ = waiter.map(|waiter| waiter.send(response));
+            }
+            Ok(None) => break "it has closed the connection".to_owned(),
+            Err(status) => break Failure::from_status(&status).detail,
+        }
+    };
+    *lock(&awaited) = Err(why);
 }
 
 impl Link {
@@ -33,11 +56,15 @@ impl Link {
     ) -> Answer<Option<Self>> {
         let expected = Expected::named(Role::Participant, name);
         let target = credentials.target(address, expected, Timeouts::default());
-        let link = target.map_err(|error| error.to_string())?.link();
-        let mut client = DeliveriesClient::new(link);
-        let answer = timeout(PATIENCE, client.terms(v1::DeliveryTermsRequest {})).await;
-        let terms = match answer.map_err(|_| format!("the adapter {name} does not answer"))? {
-            Ok(terms) => terms.into_inner(),
+        let mut client = DeliveriesClient::new(target.map_err(|error| error.to_string())?.link());
+        let (requests, stream) = mpsc::unbounded();
+        let opened = timeout(PATIENCE, async move {
+            let terms = client.terms(v1::DeliveryTermsRequest {}).await?;
+            Ok::<_, Status>((terms.into_inner(), client.deliver(stream).await?))
+        });
+        let silent = |_| format!("the adapter {name} does not answer");
+        let (terms, responses) = match opened.await.map_err(silent)? {
+            Ok(opened) => opened,
             // A replica whose copy is a standby answers with another code.
             Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
             Err(status) => {
@@ -45,20 +72,27 @@ impl Link {
                 return Err(format!("the adapter {name} sends nothing: {why}"));
             }
         };
+        let awaited = Arc::new(Mutex::new(Ok(HashMap::new())));
+        tokio::spawn(read(responses.into_inner(), awaited.clone()));
         Ok(Some(Self {
-            client,
             address: address.to_owned(),
             terms,
-            is_replaced: watch::Sender::new(false),
+            requests,
+            awaited,
+            next_tag: 0,
         }))
     }
 
-    /// Goes on with the `next` link. The calls on this one end if that leads elsewhere.
+    /// Goes on with the `next` link. No response is awaited from this one if that leads elsewhere.
     pub(crate) fn replace(&mut self, next: Self) {
         if next.address != self.address {
-            self.is_replaced.send_replace(true);
+            *lock(&self.awaited) = Err("another copy has taken over".to_owned());
         }
         *self = next;
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        lock(&self.awaited).is_err()
     }
 
     pub(super) fn in_flight_max(&self) -> usize {
@@ -71,38 +105,42 @@ impl Link {
 
     /// Sends a message of `row` once. Without its JSON, it answers that the message cannot be sent, and why.
     pub(super) fn deliver(
-        &self,
+        &mut self,
         database: &str,
         row: &Row,
         number: u32,
         json: Result<&str, &str>,
     ) -> impl Future<Output = Answer<DeliverResponse>> + use<> {
-        let request = json.map_err(str::to_owned).map(|json| v1::DeliverRequest {
-            txn: ids::txn_bytes(id(database, row)),
-            number,
-            message: json.to_owned(),
-        });
+        let (waiter, response) = oneshot::channel();
+        match (json, &mut *lock(&self.awaited)) {
+            (Ok(json), Ok(awaited)) => {
+                self.next_tag += 1;
+                awaited.insert(self.next_tag, waiter);
+                // If the stream has ended, its reader says why.
+                let _ = self.requests.unbounded_send(DeliverRequest {
+                    txn: ids::txn_bytes(id(database, row)),
+                    number,
+                    message: json.to_owned(),
+                    tag: self.next_tag,
+                });
+            }
+            (Ok(_), Err(_)) => drop(waiter),
+            (Err(why), _) => {
+                let _ = waiter.send(DeliverResponse {
+                    result: DeliveryResult::Unusable.into(),
+                    why: why.to_owned(),
+                    ..DeliverResponse::default()
+                });
+            }
+        }
         let time = Duration::from_millis(self.terms.call_timeout_millis).saturating_add(PATIENCE);
-        let (mut client, mut is_replaced) = (self.client.clone(), self.is_replaced.subscribe());
+        let awaited = self.awaited.clone();
         async move {
-            let request = match request {
-                Ok(request) => request,
-                Err(why) => {
-                    return Ok(DeliverResponse {
-                        result: DeliveryResult::Unusable.into(),
-                        why,
-                        ..DeliverResponse::default()
-                    });
-                }
-            };
-            let replaced = async { is_replaced.wait_for(|is_so| *is_so).await.is_ok() };
-            let why = tokio::select! {
-                answer = timeout(time, client.deliver(request)) => match answer {
-                    Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                    Ok(Err(status)) => Failure::from_status(&status).detail,
-                    Err(_) => "it does not answer".to_owned(),
-                },
-                true = replaced => "another copy has taken over".to_owned(),
+            let why = match timeout(time, response).await {
+                Ok(Ok(it)) if it.result() == DeliveryResult::Unsent && !it.why.is_empty() => it.why,
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(_)) => lock(&awaited).as_ref().err().cloned().unwrap_or_default(),
+                Err(_) => "it does not answer".to_owned(),
             };
             Err(format!("the adapter sends nothing: {why}"))
         }

@@ -28,8 +28,17 @@ use crate::table::{Answer, Filter, Range, Row, State, Table, next_page};
 /// How many rows one query reads.
 const PAGE: usize = 1000;
 
-/// A message, its receiver, and what the adapter has answered.
-type Attempt = (Id, String, Answer<DeliverResponse>);
+/// A larger message is not sent ahead, because it would wait in memory.
+const SMALL_BYTES: usize = 64 << 10;
+
+/// What has become of a message that was taken.
+struct Attempt {
+    id: Id,
+    receiver: String,
+    /// When its row was created, if that has no other message.
+    only_of: Option<i64>,
+    answer: Answer<DeliverResponse>,
+}
 
 pub(crate) struct Courier {
     at: String,
@@ -43,6 +52,10 @@ pub(crate) struct Courier {
     /// The attempts that have ended, and what is to be written about them.
     ended: Vec<Attempt>,
     facts: Facts,
+    /// The rows whose facts must wait because somebody has locked them, and when to look at those again.
+    locked: (BTreeSet<i64>, Instant),
+    /// How many waiting rows have a message whose retries have ended.
+    pub(crate) partly_bad: u64,
 }
 
 impl Courier {
@@ -57,6 +70,8 @@ impl Courier {
             attempts: JoinSet::new(),
             ended: Vec::new(),
             facts: Facts::default(),
+            locked: (BTreeSet::new(), Instant::now()),
+            partly_bad: 0,
         }
     }
 
@@ -95,8 +110,8 @@ impl Courier {
             let mut notes = Notes::of(row).unwrap_or_default();
             notes.begin();
             if self.conclude(row, &heads, &mut notes, &mut changes) {
-                for name in &notes.to {
-                    let lane = self.lanes.entry(name.clone()).or_default();
+                for name in notes.receivers() {
+                    let lane = self.lanes.entry(name.to_owned()).or_default();
                     if lane.admits(row.id) {
                         lane.load(name, (row, &heads, &notes), &mut self.bad);
                     }
@@ -122,12 +137,14 @@ impl Courier {
         let state = notes.sum_up(heads);
         match state {
             Some(state) => changes.mark(row, state, Some(notes.text())),
-            None => changes.retire(row),
+            None => changes.retire(row.id, row.created),
         }
         if state == Some(State::Bad) {
             self.bad.add(row, heads, Some(notes));
         }
-        state == Some(State::Waiting)
+        let waits = state == Some(State::Waiting);
+        self.partly_bad += u64::from(waits && notes.is_partly_bad());
+        waits
     }
 
     /// Fills the lanes that have room, and sends what their receivers can get now.
@@ -139,7 +156,8 @@ impl Courier {
             }
         }
         for (name, lane) in &mut self.lanes {
-            let ids = std::iter::from_fn(|| lane.queue.take(max));
+            let depth = lane.depth(max);
+            let ids = std::iter::from_fn(|| lane.queue.take(depth));
             taken.extend(ids.map(|id| (id, name.clone())));
         }
         let sent = self.send_taken(table, &mut taken).await;
@@ -163,6 +181,7 @@ impl Courier {
     ) -> Answer<()> {
         let mut ids: Vec<_> = taken.keys().map(|(row, _)| *row).collect();
         ids.dedup();
+        let mut narrowed = BTreeSet::new();
         let mut range = Range::all(&self.at, State::Waiting);
         while let Some(rows) = next_of(table, &mut range, &ids).await? {
             for row in &rows {
@@ -176,13 +195,29 @@ impl Courier {
                     let Some(name) = taken.remove(&id) else {
                         continue;
                     };
+                    let lane = self.lanes.entry(name.clone()).or_default();
                     let json = match &messages {
                         Ok(all) if name == head.to => Ok(&*all[head.number as usize - 1].json),
                         Ok(_) => Err("its receiver was changed while it waited"),
                         Err(why) => Err(&**why),
                     };
+                    let is_large = json.is_ok_and(|json| json.len() > SMALL_BYTES);
+                    if is_large && (std::mem::take(&mut lane.ahead) > 0 || narrowed.contains(&name))
+                    {
+                        lane.queue.put_back(id);
+                        narrowed.insert(name);
+                        continue;
+                    }
                     let answer = self.link.deliver(&self.database, row, head.number, json);
-                    self.attempts.spawn(async move { (id, name, answer.await) });
+                    let only_of = (heads.len() == 1).then_some(row.created);
+                    self.attempts.spawn(async move {
+                        Attempt {
+                            id,
+                            receiver: name,
+                            only_of,
+                            answer: answer.await,
+                        }
+                    });
                 }
             }
         }
@@ -198,7 +233,7 @@ impl Courier {
             .values()
             .filter_map(|lane| match can_fill && lane.wants_rows() {
                 true => Some(now),
-                false => lane.queue.next_time(max),
+                false => lane.queue.next_time(lane.depth(max)),
             });
         tokio::select! {
             Some(Ok(attempt)) = self.attempts.join_next() => self.ended.push(attempt),

@@ -11,7 +11,7 @@ use crate::part;
 use crate::relay::compare_pause;
 use crate::table::{Answer, FIRST, Filter, Range, State, Table, Tally, next_groups, next_page};
 
-/// After this time, a statement that has failed no longer runs. MySQL waits for a lock for 50 seconds.
+/// After this time, a statement that has failed no longer runs. It may wait for a lock on the table.
 const LINGERS: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -76,6 +76,7 @@ impl Courier {
         self.survey.demand();
         self.lanes.values_mut().for_each(super::Lane::clear);
         self.bad.clear();
+        self.partly_bad = 0;
         let mut range = Range::all(&at, State::Bad);
         while let Some(rows) = next_page(table, &mut range, Filter::default(), PAGE).await? {
             for row in &rows {
@@ -94,7 +95,10 @@ impl Courier {
         while let Some(groups) = next_groups(table, &mut range).await? {
             for group in &groups {
                 highest = highest.max(group.ids.1);
-                for name in notes::receivers(group) {
+                if notes::receivers(group).any(|(_, has_ended)| has_ended) {
+                    self.partly_bad += group.count;
+                }
+                for (name, _) in notes::receivers(group) {
                     let lane = self.lanes.entry(name.to_owned()).or_default();
                     lane.expect(group.ids);
                 }
@@ -121,7 +125,7 @@ async fn release(table: &impl Table, at: &str, (first, last): (i64, i64)) -> Ans
         let mut changes = Changes::default();
         for row in &rows {
             match Notes::of(row) {
-                Some(notes) if !notes.to.is_empty() => {}
+                Some(notes) if notes.receivers().next().is_some() => {}
                 notes => changes.mark(row, State::Ready, notes.as_ref().map(Notes::text)),
             }
         }

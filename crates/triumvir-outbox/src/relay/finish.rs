@@ -9,7 +9,7 @@ use triumvir_client::{State as TxnState, TxnId};
 use super::Relay;
 use crate::batches::Stage;
 use crate::shared::reach;
-use crate::table::{Answer, Table};
+use crate::table::{Answer, State, Table};
 
 /// After this time, a batch without a decision counts as a failure.
 const DECISION_WAIT: Duration = Duration::from_secs(2);
@@ -27,7 +27,7 @@ impl<T: Table> Relay<T> {
                 Stage::Committed => {
                     if reach("outbox::before-delete") {
                         let (ids, created) = (&batch.ids, batch.created());
-                        shared.table.retire(at, ids, created).await?;
+                        shared.table.retire(at, &State::LIVE, ids, created).await?;
                     }
                     if reach("outbox::after-delete") {
                         self.check_applied(txn).await?;

@@ -26,7 +26,10 @@ impl<T: Table> Relay<T> {
         let has_moved = holder
             .zip(link)
             .is_some_and(|(at, link)| at != link.address);
-        if has_moved || self.ask_again.take_if(|at| *at <= Instant::now()).is_some() {
+        if has_moved
+            || link.is_some_and(Link::has_ended)
+            || self.ask_again.take_if(|at| *at <= Instant::now()).is_some()
+        {
             self.has_keys = None;
         }
         if self.has_keys.is_some() || self.at.saga().is_some() {

@@ -164,7 +164,7 @@ impl<T: Table> Relay<T> {
         let batch = Batch::of(self.at.name(), sent.into_iter());
         let (at, ids, created) = (&batch.at, &batch.ids, batch.created());
         self.held.mark(&shared.table, at).await?;
-        shared.table.retire(at, ids, created).await?;
+        shared.table.retire(at, &State::LIVE, ids, created).await?;
         self.count(ids.len());
         failure.map_or(Ok(()), |failure| Err(failure.to_string()))
     }

@@ -42,8 +42,9 @@ impl<T: Table> Relay<T> {
             self.last_row = if rows.is_empty() { self.last_row } else { now };
         }
         courier.send(&shared.table).await?;
-        let failures = courier.failures();
-        self.progress().failures = failures;
+        let news = (courier.failures(), courier.partly_bad);
+        let mut progress = self.progress();
+        (progress.failures, progress.partly_bad) = news;
         Ok(self.next_read.saturating_duration_since(Instant::now()))
     }
 }

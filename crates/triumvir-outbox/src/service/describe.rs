@@ -9,7 +9,8 @@ use triumvir_wire::v1;
 
 use super::Operators;
 use super::walk::{Found, Walk};
-use crate::notes;
+use crate::notes::{self, Notes};
+use crate::part::Head;
 use crate::shared::Progress;
 use crate::table::{Answer, Range, State, Table, next_groups};
 
@@ -17,7 +18,7 @@ const COUNT_MAX: u64 = 1_000_000;
 /// For how long the rows of each state are counted by receiver.
 const GROUPS_TIME: Duration = Duration::from_millis(1500);
 /// How many receivers and keys of a row are named.
-const NAMED_MAX: usize = 10;
+const NAMED_MAX: usize = 100;
 
 impl<T: Table> Operators<T> {
     pub(super) async fn show(
@@ -40,7 +41,7 @@ impl<T: Table> Operators<T> {
             let rows = found.iter().take(limit - count);
             response
                 .rows
-                .extend(rows.map(|one| row(one, &at, state, &progress)));
+                .extend(rows.flat_map(|one| entries(one, &at, state, &progress)));
             count += found.len();
             if count >= limit {
                 walk.skip();
@@ -66,9 +67,9 @@ impl<T: Table> Operators<T> {
             Ok::<_, String>(table.tally(Range::all(at, state), COUNT_MAX).await?.count)
         };
         let first = table.list(Range::all(at, State::Ready), 1, 0).await?.pop();
-        let receivers = match own.as_ref().filter(|own| own.has_receivers) {
+        let (receivers, partly_bad) = match own.as_ref().filter(|own| own.has_receivers) {
             Some(progress) => self.receivers(at, progress).await?,
-            None => Vec::new(),
+            None => (Vec::new(), 0),
         };
         let ages = receivers.iter().filter_map(|one| one.oldest_millis);
         let trouble = own.as_ref().and_then(|own| own.trouble.clone());
@@ -77,7 +78,7 @@ impl<T: Table> Operators<T> {
             name: at.to_owned(),
             relayed: own.is_some(),
             ready: count(State::Ready).await?,
-            bad: count(State::Bad).await?,
+            bad: count(State::Bad).await? + partly_bad,
             waiting: count(State::Waiting).await?,
             later: count(State::Later).await?,
             sent: count(State::Sent).await?,
@@ -89,22 +90,25 @@ impl<T: Table> Operators<T> {
         })
     }
 
-    async fn receivers(&self, at: &str, progress: &Progress) -> Answer<Vec<v1::OutboxReceiver>> {
+    /// Also returns how many waiting rows are bad for some of their receivers.
+    async fn receivers(
+        &self,
+        at: &str,
+        progress: &Progress,
+    ) -> Answer<(Vec<v1::OutboxReceiver>, u64)> {
         let (mut all, mut has_more) = (BTreeMap::<String, v1::OutboxReceiver>::new(), false);
-        for (name, (_, answer)) in &progress.failures {
-            all.entry(name.clone())
-                .or_default()
-                .answer
-                .clone_from(answer);
-        }
+        let (mut last_bad, mut partly_bad) = (BTreeMap::new(), 0);
         for state in [State::Bad, State::Waiting] {
             let (mut range, until) = (Range::all(at, state), Instant::now() + GROUPS_TIME);
             while let Some(groups) = next_groups(&self.0.table, &mut range).await? {
                 for group in &groups {
-                    for name in notes::receivers(group) {
+                    let has_ended = notes::receivers(group).any(|(_, has_ended)| has_ended);
+                    partly_bad += group.count * u64::from(has_ended && state == State::Waiting);
+                    for (name, has_ended) in notes::receivers(group) {
                         let one = all.entry(name.to_owned()).or_default();
-                        if state == State::Bad {
+                        if has_ended || state == State::Bad {
                             one.bad += group.count;
+                            last_bad.insert(name.to_owned(), (state, group.ids.1));
                         } else {
                             one.waiting += group.count;
                             one.oldest_millis = one.oldest_millis.max(Some(group.oldest_millis));
@@ -117,17 +121,55 @@ impl<T: Table> Operators<T> {
                 }
             }
         }
+        for (name, (_, answer)) in &progress.failures {
+            all.entry(name.clone())
+                .or_default()
+                .answer
+                .clone_from(answer);
+        }
         all.retain(|_, one| has_more || one.waiting + one.bad > 0);
-        let named = |(name, one)| v1::OutboxReceiver {
-            name,
-            has_more,
-            ..one
-        };
-        Ok(all.into_iter().take(ROWS_MAX).map(named).collect())
+        let mut receivers = Vec::new();
+        for (name, mut one) in all.into_iter().take(ROWS_MAX) {
+            if let Some(&(state, id)) = last_bad.get(&name).filter(|_| one.answer.is_empty()) {
+                let range = Range {
+                    at,
+                    state,
+                    after: id - 1,
+                };
+                let row = self.0.table.read(range, 1, 0).await?.pop();
+                let failed = row.and_then(|row| Notes::of(&row)?.failed.remove(&name));
+                one.answer = failed.unwrap_or_default().answer;
+            }
+            (one.name, one.has_more) = (name, has_more);
+            receivers.push(one);
+        }
+        Ok((receivers, partly_bad))
     }
 }
 
-fn row(found: &Found, at: &str, state: State, progress: &Progress) -> v1::OutboxRow {
+/// The entries of the list for a row: one for each state of its selected messages.
+fn entries(found: &Found, at: &str, of_row: State, progress: &Progress) -> Vec<v1::OutboxRow> {
+    let mut by_state = BTreeMap::<_, (State, Vec<_>)>::new();
+    for (head, state) in found.selected() {
+        by_state
+            .entry(state.word())
+            .or_insert((state, Vec::new()))
+            .1
+            .push(head);
+    }
+    if by_state.is_empty() {
+        by_state.insert("", (of_row, Vec::new()));
+    }
+    let entry = |(state, heads): (State, Vec<_>)| entry(found, &heads, (at, state), progress);
+    by_state.into_values().map(entry).collect()
+}
+
+fn entry(
+    found: &Found,
+    heads: &[&Head],
+    (at, state): (&str, State),
+    progress: &Progress,
+) -> v1::OutboxRow {
     let row = &found.row;
     let millis = |from: i64, to: i64| u64::try_from(to.saturating_sub(from) / 1000).unwrap_or(0);
     let text = |bytes: &[u8]| {
@@ -136,13 +178,21 @@ fn row(found: &Found, at: &str, state: State, progress: &Progress) -> v1::Outbox
             .take(PART_CHARS)
             .collect()
     };
-    let to: BTreeSet<_> = found.selected().map(|head| &*head.to).collect();
-    let keys: BTreeSet<_> = found
-        .selected()
+    let to: BTreeSet<_> = heads.iter().map(|head| &*head.to).collect();
+    let keys: BTreeSet<_> = heads
+        .iter()
         .filter_map(|head| head.key.as_deref())
         .collect();
     let failed = found.notes.iter().flat_map(|notes| &notes.failed);
     let failed = failed.filter(|(name, _)| to.contains(name.as_str()));
+    let sent = |head: &&Head| {
+        let own = found
+            .notes
+            .as_ref()
+            .and_then(|notes| notes.confirmed.get(&head.number));
+        own.map(|millis| millis.saturating_mul(1000)).or(row.sent)
+    };
+    let sent = heads.iter().filter_map(sent).max().or(row.sent);
     v1::OutboxRow {
         id: row.id,
         destination: at.to_owned(),
@@ -160,7 +210,7 @@ fn row(found: &Found, at: &str, state: State, progress: &Progress) -> v1::Outbox
             .collect(),
         keys: keys.into_iter().take(NAMED_MAX).map(text).collect(),
         due_in_millis: (row.not_before.filter(|_| !row.is_due())).map(|time| millis(row.now, time)),
-        sent_ago_millis: row.sent.map(|time| millis(time, row.now)),
+        sent_ago_millis: sent.map(|time| millis(time, row.now)),
         at_adapter: false,
     }
 }
@@ -173,13 +223,18 @@ fn cause(found: &Found, state: State, to: &BTreeSet<&str>, progress: &Progress) 
         _ => return String::new(),
     };
     let of = |name: &&str| {
-        let cause = match (notes.failed.get(*name), progress.failures.get(*name)) {
-            (Some(failed), _) if failed.ended => format!("it is not retried: {}", failed.answer),
-            (Some(failed), _) => failed.answer.clone(),
-            (None, Some((_, answer))) => {
+        let cause = match (
+            notes.failed.get(*name),
+            progress.failures.get(*name),
+            &progress.trouble,
+        ) {
+            (Some(failed), ..) if failed.ended => format!("it is not retried: {}", failed.answer),
+            (Some(failed), ..) => failed.answer.clone(),
+            (None, _, Some(trouble)) => trouble.cause.clone(),
+            (None, Some((_, answer)), _) => {
                 format!("it waits for its turn; for another row, {answer}")
             }
-            (None, None) => "it waits for its turn, or for a bad row with its key".to_owned(),
+            (None, ..) => "it waits for its turn, or for a bad row with its key".to_owned(),
         };
         if to.len() == 1 {
             cause

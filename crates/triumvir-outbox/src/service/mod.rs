@@ -20,6 +20,15 @@ use crate::table::{Answer, Table};
 pub(crate) struct Operators<T>(pub(crate) Arc<Shared<T>>);
 
 impl<T: Table> Operators<T> {
+    /// Each of the `destinations`, and whether it takes webhooks.
+    fn kinds(&self, destinations: &[String]) -> Vec<(String, bool)> {
+        let kind = |at: &String| self.0.progress_of(at).is_some_and(|own| own.has_receivers);
+        destinations
+            .iter()
+            .map(|at| (at.clone(), kind(at)))
+            .collect()
+    }
+
     /// The destinations that `wanted` names: one, or all that are relayed or have rows.
     async fn destinations(&self, wanted: &str) -> Answer<Vec<String>> {
         let known = self.0.names();
@@ -48,7 +57,7 @@ impl<T: Table> Outbox for Operators<T> {
         let all = self.destinations(&request.destination).await;
         let all = all.map_err(unusable)?;
         let walk = Walk::new(
-            &all,
+            self.kinds(&all),
             &request.state,
             request.filter.clone(),
             &request.resume,
@@ -68,7 +77,7 @@ impl<T: Table> Outbox for Operators<T> {
         let all = self.destinations(&request.destination).await;
         let (all, resume) = (all.map_err(unusable)?, request.resume.as_deref());
         let walk = Walk::new(
-            &all,
+            self.kinds(&all),
             selection::states_to_repair(&request),
             request.filter.clone(),
             resume.unwrap_or_default(),

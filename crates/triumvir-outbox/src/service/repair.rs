@@ -84,7 +84,8 @@ impl<T: Table> Operators<T> {
                     response.rows += 1;
                     news.destinations.insert(at.clone());
                     let retried = found.selected().filter(|_| has_receivers && !request.drop);
-                    news.retried.extend(retried.map(|head| head.to.clone()));
+                    news.retried
+                        .extend(retried.map(|(head, _)| head.to.clone()));
                 }
             }
             if state == State::Sent {
@@ -111,6 +112,10 @@ impl<T: Table> Operators<T> {
 
 fn drop_row(found: &Found, state: State, has_receivers: bool, changes: &mut Changes) -> Done {
     let (row, mut notes) = (&found.row, found.notes.clone().unwrap_or_default());
+    let undelivered = || found.selected().filter(|(_, own)| *own != State::Sent);
+    if state != State::Sent && !found.heads.is_empty() && undelivered().next().is_none() {
+        return Done::Nothing;
+    }
     // Notes would take the place of the cause of a malformed row.
     let has_parts =
         has_receivers && state != State::Sent && (found.notes.is_some() || row.error.is_empty());
@@ -123,7 +128,7 @@ fn drop_row(found: &Found, state: State, has_receivers: bool, changes: &mut Chan
     }
     notes
         .dropped
-        .extend(found.selected().map(|head| head.number));
+        .extend(undelivered().map(|(head, _)| head.number));
     let next = match (notes.sum_up(&found.heads), state) {
         (Some(next), State::Waiting) => next,
         // The relay keeps it with its notes, because other receivers have confirmed it.
@@ -135,33 +140,42 @@ fn drop_row(found: &Found, state: State, has_receivers: bool, changes: &mut Chan
 }
 
 fn retry_row(found: &Found, state: State, has_receivers: bool, changes: &mut Changes) -> Done {
-    let (row, mut notes) = (&found.row, found.notes.clone().filter(|_| has_receivers));
-    let has_ended = |notes: &Notes| found.selected().any(|head| notes.has_ended(&head.to));
-    let next = match (state, &mut notes) {
+    let notes = found.notes.clone().filter(|_| has_receivers);
+    let mut notes = match (state, notes) {
         (State::Ready, _) | (State::Waiting, None) => return Done::Nothing,
-        // It only ends the pauses.
-        (State::Waiting, Some(notes)) if !has_ended(notes) => return Done::Changed,
-        (State::Waiting | State::Bad, Some(notes)) => {
-            found.selected().for_each(|head| notes.retry(&head.to));
-            if state == State::Bad {
-                State::Ready
-            } else {
-                state
+        (State::Sent, notes) if has_receivers => notes.unwrap_or_default(),
+        (State::Waiting | State::Bad, Some(notes)) => notes,
+        (State::Sent | State::Later, _) if !found.is_whole => return Done::Spared,
+        (_, notes) => {
+            changes.mark(&found.row, State::Ready, notes.as_ref().map(Notes::text));
+            return Done::Changed;
+        }
+    };
+    if let Some(sent) = found.row.sent {
+        notes.failed.clear();
+        for head in &found.heads {
+            if notes.is_open(head) {
+                notes.confirmed.insert(head.number, sent / 1000);
             }
         }
-        (State::Sent, _) if has_receivers => {
-            let mut again = Notes::default();
-            again.dropped = notes.take().unwrap_or_default().dropped;
-            again.confirmed = found.heads.iter().map(|head| head.number).collect();
-            found
-                .selected()
-                .for_each(|head| _ = again.confirmed.remove(&head.number));
-            notes = Some(again);
-            State::Ready
+    }
+    let mut stopped = found
+        .selected()
+        .filter(|(_, own)| *own != State::Waiting)
+        .peekable();
+    // For the others, it only ends the pauses.
+    if stopped.peek().is_some() {
+        for (head, _) in stopped {
+            notes.confirmed.remove(&head.number);
+            notes.retry(&head.to);
         }
-        (State::Sent | State::Later, _) if !found.is_whole => return Done::Spared,
-        (State::Bad | State::Later | State::Sent, _) => State::Ready,
-    };
-    changes.mark(row, next, notes.as_ref().map(Notes::text));
+        notes.sum_up(&found.heads);
+        let next = if state == State::Waiting {
+            state
+        } else {
+            State::Ready
+        };
+        changes.mark(&found.row, next, Some(notes.text()));
+    }
     Done::Changed
 }

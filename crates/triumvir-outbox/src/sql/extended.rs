@@ -55,7 +55,13 @@ impl<Q: Queries> SqlTable<Q> {
             "({later} and not_before <= {clock} order by not_before limit {IDS_MAX}) \
              union all ({later} and not_before is null order by not_before limit {IDS_MAX})"
         );
-        let ids = self.ids(&due).await?;
+        let mut ids = self.ids(&due).await?;
+        // An application may be moving or deleting one. MariaDB 10.5 cannot tell.
+        let locked = self
+            .locked(at, State::Later, &ids)
+            .await
+            .unwrap_or_default();
+        ids.retain(|id| !locked.contains(id));
         let wake = |some| {
             let these = Self::these(at, &[State::Later], some);
             format!("update {by_id} set state = 'ready' where {these}")
@@ -64,10 +70,16 @@ impl<Q: Queries> SqlTable<Q> {
         Ok(ids)
     }
 
-    pub(super) async fn keep_sent(&self, at: &str, ids: &[i64], when: Created<'_>) -> Answer<()> {
+    pub(super) async fn keep_sent(
+        &self,
+        at: &str,
+        states: &[State],
+        ids: &[i64],
+        when: Created<'_>,
+    ) -> Answer<()> {
         let Words { by_id, clock, .. } = Self::WORDS;
         let keep = format!("update {by_id} set state = 'sent', sent_at = {clock}");
-        let kept = self.remove(&keep, at, &State::LIVE, ids, when).await;
+        let kept = self.remove(&keep, at, states, ids, when).await;
         if kept.is_err() {
             *lock(&self.is_extended) = None;
         }

@@ -22,7 +22,9 @@ use self::words::{
     MYSQL_WORDS, POSTGRES_HIDES, POSTGRES_JOURNALS, POSTGRES_POLICY, POSTGRES_WORDS,
     POSTGRES_WRITERS, Words,
 };
-use crate::table::{Answer, Created, Entry, Filter, Group, Range, Row, State, Table, Tally};
+use crate::table::{
+    Answer, Created, Entry, Filter, Group, IDS_MAX, Range, Row, State, Table, Tally,
+};
 
 const OTHERS_MAX: usize = 10;
 
@@ -223,10 +225,16 @@ impl<Q: Queries> Table for SqlTable<Q> {
         self.remove(&statement, at, states, ids, created).await
     }
 
-    async fn retire(&self, at: &str, ids: &[i64], created: Created<'_>) -> Answer<()> {
+    async fn retire(
+        &self,
+        at: &str,
+        states: &[State],
+        ids: &[i64],
+        created: Created<'_>,
+    ) -> Answer<()> {
         match self.keep.is_zero() || ids.is_empty() || !self.form().await? {
-            true => self.delete(at, &State::LIVE, ids, created).await,
-            false => self.keep_sent(at, ids, created).await,
+            true => self.delete(at, states, ids, created).await,
+            false => self.keep_sent(at, states, ids, created).await,
         }
     }
 
@@ -240,6 +248,26 @@ impl<Q: Queries> Table for SqlTable<Q> {
 
     async fn prune(&self, at: &str) -> Answer<bool> {
         self.prune_sent(at).await
+    }
+
+    async fn locked(&self, at: &str, state: State, ids: &[i64]) -> Answer<BTreeSet<i64>> {
+        let mut locked = BTreeSet::new();
+        for some in ids.chunks(IDS_MAX) {
+            let rows = format!(
+                "from {} where {}",
+                Self::WORDS.by_id,
+                Self::these(at, &[state], some)
+            );
+            let queries =
+                format!("select id, 0 {rows}; select id, 1 {rows} for update skip locked");
+            for row in self.query(&queries).await? {
+                match number::<u8>(&row, 1)? {
+                    0 => locked.insert(number(&row, 0)?),
+                    _ => locked.remove(&number(&row, 0)?),
+                };
+            }
+        }
+        Ok(locked)
     }
 
     async fn namesakes(&self) -> Answer<Vec<String>> {

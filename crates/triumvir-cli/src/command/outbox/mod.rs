@@ -227,7 +227,7 @@ async fn repair(
     let (rows, spared) = places.repair(request, !selection.state.is_empty()).await?;
     if spared > 0 {
         output.note(format!(
-            "{spared} more were left alone, because they are on their way, or have other messages, too. Name those by their ids"
+            "{spared} more were left alone, because they may have been sent already, or are rows with other messages, too. Such a row can be named by its id"
         ));
     }
     if rows < named {

@@ -157,7 +157,7 @@ fn hint(described: &DescribeOutboxResponse, selection: &Selection) -> String {
             view::grouped(others)
         ),
         (true, true) if described.rows.is_empty() && all().all(|one| one.sent == 0) => {
-            "\nA row is deleted when it is delivered, unless outbox_keep is set.".to_owned()
+            "\nA row is deleted when it is delivered, unless outbox_keep is set. `triumvir cluster audit` shows what was dropped.".to_owned()
         }
         _ => String::new(),
     }
