@@ -7,10 +7,8 @@ pub const COPIED: &str = "copied";
 
 /// The part of a journal whose keys say whether it serves nothing but an outbox.
 pub const ALONE: &str = "outbox_alone";
-/// The participant is a database, and its settings allow only its outbox.
-pub const DECLARED: &str = "declared";
-/// The participant is a database with an outbox, and its server cannot prepare work.
-pub const IMPLIED: &str = "implied";
+/// The participant is a database with an outbox, and its settings or its server allow no prepared work.
+pub const DATABASE: &str = "database";
 /// The participant is a broker.
 pub const BROKER: &str = "broker";
 /// That broker has voted on messages that came from no outbox.
@@ -24,8 +22,8 @@ pub(crate) fn goes_on(
     cannot_prepare: bool,
 ) -> Option<&'static str> {
     let has = |key: &str| marks.iter().any(|(own, one)| own == name && one == key);
-    let is_alone = |(_, key): &(String, String)| [DECLARED, IMPLIED].contains(&key.as_str());
-    if has(DECLARED) || has(IMPLIED) && cannot_prepare {
+    let is_alone = |(_, key): &(String, String)| key == DATABASE;
+    if has(DATABASE) && cannot_prepare {
         Some(
             "the database has lost its latest writes, and its outbox goes on. Rows from that time may be delivered again, \
              and messages may have gone out for changes that are lost",
@@ -52,13 +50,12 @@ mod tests {
                 .map(|(name, key)| ((*name).into(), (*key).into()));
             goes_on(name, &marks.collect::<Vec<_>>(), cannot_prepare).is_some()
         };
-        assert!(goes("db", &[("db", DECLARED)], false));
-        assert!(goes("db", &[("db", IMPLIED)], true));
-        assert!(!goes("db", &[("db", IMPLIED)], false));
-        assert!(!goes("service", &[("db", DECLARED)], true));
-        assert!(goes("jobs", &[("db", IMPLIED), ("jobs", BROKER)], false));
+        assert!(goes("db", &[("db", DATABASE)], true));
+        assert!(!goes("db", &[("db", DATABASE)], false));
+        assert!(!goes("service", &[("db", DATABASE)], true));
+        assert!(goes("jobs", &[("db", DATABASE), ("jobs", BROKER)], false));
         assert!(!goes("jobs", &[("jobs", BROKER)], true));
-        let mixed = [("db", DECLARED), ("jobs", BROKER), ("jobs", OTHERS)];
+        let mixed = [("db", DATABASE), ("jobs", BROKER), ("jobs", OTHERS)];
         assert!(!goes("jobs", &mixed, true));
     }
 }

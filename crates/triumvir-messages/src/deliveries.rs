@@ -15,7 +15,7 @@ use triumvir_wire::v1::{self, DeliveryResult};
 use triumvir_wire::{Code, Failure, ids};
 
 use crate::part;
-use crate::records::{Broker, Connection, Record, Undelivered};
+use crate::records::{Broker, Connection, Record};
 use crate::shared::Shared;
 
 /// A message that has waited so long for its receiver is not sent, because its row may be gone.
@@ -37,16 +37,6 @@ struct Gate {
     permits: Semaphore,
     /// It rises when the messages in the queue must not be sent.
     halts: AtomicU64,
-}
-
-/// Gives a message to its receiver, and waits for the answer for this `time`.
-pub(crate) async fn attempt(
-    connection: &impl Connection,
-    message: &Record,
-    time: Duration,
-) -> Result<(), Undelivered> {
-    let answer = timeout(time, connection.deliver(message)).await;
-    answer.unwrap_or_else(|_| Err(Undelivered::away(format!("no answer within {time:?}"))))
 }
 
 fn millis(time: Duration) -> u64 {
@@ -134,8 +124,7 @@ impl<B: Broker> Sender<B> {
         if permit.is_err() || gate.halts.load(Ordering::SeqCst) != halts {
             return response(Unsent, "");
         }
-        let Err(failure) = attempt(connection, message, self.shared.config.call_timeout).await
-        else {
+        let Err(failure) = self.shared.attempt(connection, message).await else {
             metrics::counter!("triumvir_messages_published_total").increment(1);
             return response(Confirmed, "");
         };
@@ -174,7 +163,12 @@ impl<B: Broker> Deliveries for Sender<B> {
             let (sender, connection) = (sender.clone(), connection.clone());
             async move {
                 let mut answer = match sender.check(&connection, &request).await {
-                    Ok(message) => sender.send(&connection, &message).await,
+                    Ok(message) => {
+                        if request.ends_pause {
+                            sender.shared.pauses.end(&message.to);
+                        }
+                        sender.send(&connection, &message).await
+                    }
                     Err(why) => response(DeliveryResult::Unusable, &why),
                 };
                 answer.tag = request.tag;

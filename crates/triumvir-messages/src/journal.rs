@@ -84,8 +84,12 @@ impl LastBatch {
         let runs = members.chunk_by(|one, next| one.number + 1 == next.number);
         Self {
             receipt,
+            confirmed: if place == self.place {
+                self.confirmed
+            } else {
+                0
+            },
             place,
-            confirmed: self.confirmed,
             runs: runs
                 .map(|run| (run[0].number, run[run.len() - 1].number))
                 .collect(),

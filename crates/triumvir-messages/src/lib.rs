@@ -29,6 +29,7 @@ mod journal;
 mod marks;
 mod operators;
 mod part;
+mod pauses;
 mod publisher;
 #[doc(hidden)]
 pub mod queue;

@@ -12,10 +12,10 @@ use triumvir_wire::v1::outbox_server::Outbox;
 use triumvir_wire::{Applied, Code, Failure, v1};
 
 use crate::journal::Waiting;
-use crate::records::{Broker, Value};
+use crate::records::{Broker, Connection as _, Value};
 use crate::refused::Standing;
 use crate::selection::{self, PART_CHARS, ROWS_MAX};
-use crate::shared::Shared;
+use crate::shared::{Link, Shared};
 
 #[derive(Debug)]
 pub(crate) struct Operators<B: Broker>(pub(crate) Arc<Shared<B>>);
@@ -42,13 +42,18 @@ impl<B: Broker> Operators<B> {
         filter: &v1::OutboxFilter,
         mut visit: impl FnMut(Waiting, Standing),
     ) -> Result<(), StorageError> {
+        let has_receivers = matches!(&*self.0.link.borrow(), Link::Up(one) if one.has_receivers());
         let (mut next, end) = (0, self.0.journal.end());
         while next < end {
             let page = self.0.journal.waiting(next, ROWS_MAX)?;
             next = page.last().map_or(end, |last| last.number + 1);
             for one in page {
                 if one.is_merged() || !filter.only_relayed {
-                    let standing = self.0.refused.standing(one.number);
+                    let mut standing = self.0.refused.standing(one.number);
+                    // As in the table, a webhook waits until it is confirmed.
+                    if has_receivers && standing.state == "ready" {
+                        standing.state = "waiting";
+                    }
                     visit(one, standing);
                 }
             }
@@ -166,7 +171,7 @@ impl<B: Broker> Outbox for Operators<B> {
         };
         self.each(&filter, visit).await.map_err(unreadable)?;
         let mut response = v1::RepairOutboxResponse::default();
-        if numbers.is_empty() {
+        if numbers.is_empty() || !["", &self.0.participant].contains(&&*request.destination) {
             return Ok(Response::new(response));
         }
         let cluster = self.0.cluster().map_err(unreadable)?;

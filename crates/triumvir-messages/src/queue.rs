@@ -13,7 +13,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const DOWN_PAUSE_MAX: Duration = Duration::from_secs(30);
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// The longest pause for which a receiver can ask.
-const ASKED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const ASKED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// How often a receiver that seems to be down gets a message that it has never got. The others may be the cause.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 /// From this pause on, a receiver is taken to be down for all its messages.

@@ -26,6 +26,7 @@ use crate::findings::Outage;
 use crate::inherited::{self, Inherited};
 use crate::journal::{Journal, Waiting};
 use crate::operators::Operators;
+use crate::pauses::Pauses;
 use crate::records::{Broker, Connection as _, Owner, Record};
 use crate::refused::Refused;
 use crate::routes::{NO_DESTINATION, Routes};
@@ -91,6 +92,7 @@ impl<B: Broker> Messages<B> {
             marks: marks.transpose()?,
             is_drained: AtomicBool::new(false),
             backlog: Backlog::default(),
+            pauses: Pauses::default(),
             usage: Usage::new(config.outbox_bytes_max, waiting, bytes),
             config,
             participant: name.clone(),

@@ -12,6 +12,7 @@ use crate::backlog::Backlog;
 use crate::findings::Outage;
 use crate::inherited::Inherited;
 use crate::journal::Journal;
+use crate::pauses::Pauses;
 use crate::records::Broker;
 use crate::refused::Refused;
 use crate::routes::Routes;
@@ -71,6 +72,7 @@ pub(crate) struct Shared<B: Broker> {
     pub(crate) marks: Option<Marks>,
     pub(crate) is_drained: AtomicBool,
     pub(crate) backlog: Backlog,
+    pub(crate) pauses: Pauses,
     pub(crate) journal: Journal,
     pub(crate) lease: Lease,
     pub(crate) usage: Usage,

@@ -17,7 +17,8 @@ pub(crate) const HAS_ENDED: &str = r#""ended":true"#;
 pub(crate) const HAS_CONFIRMED: &str = r#""confirmed":"#;
 /// How many characters of a cause are kept, and of all answers of one row. MySQL's column has 64 KiB.
 const CAUSE_MAX: usize = 1000;
-const ANSWERS_MAX: usize = 8000;
+const ANSWERS_MAX: usize = 4000;
+const NOTES_BYTES_MAX: usize = 64_000;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -67,6 +68,14 @@ pub(crate) fn receivers(group: &Group) -> impl Iterator<Item = (&str, bool)> {
     names.map(|name| (name.trim_end_matches(ENDED), name.ends_with(ENDED)))
 }
 
+/// Whether the notes of a row with these messages fit into their column, whatever happens to them.
+pub(crate) fn fit(heads: &[Head]) -> bool {
+    let receivers: BTreeSet<_> = heads.iter().map(|head| &head.to).collect();
+    let names: usize = receivers.iter().map(|name| 2 * name.len() + 70).sum();
+    // JSON may double the characters of an answer.
+    names + 25 * heads.len() + 2 * ANSWERS_MAX <= NOTES_BYTES_MAX
+}
+
 impl Notes {
     /// `None` if the column has a sentence, or nothing.
     pub(crate) fn of(row: &Row) -> Option<Self> {
@@ -103,6 +112,20 @@ impl Notes {
 
     pub(crate) fn has_ended(&self, to: &str) -> bool {
         self.failed.get(to).is_some_and(|failed| failed.ended)
+    }
+
+    /// Ends all retries, because the part can no longer be read.
+    pub(crate) fn spoil(&mut self, cause: &str) {
+        let names: Vec<_> = self.receivers().map(str::to_owned).collect();
+        let answer: String = storable(cause)
+            .chars()
+            .take(ANSWERS_MAX / names.len().max(1))
+            .collect();
+        self.to = names.iter().map(|name| name.clone() + ENDED).collect();
+        for name in names {
+            let failed = self.failed.entry(name).or_default();
+            (failed.ended, failed.answer) = (true, answer.clone());
+        }
     }
 
     /// The receivers that lack a message.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::task::JoinSet;
 use triumvir_adapter::Cluster;
-use triumvir_adapter::outbox::{DECLARED, IMPLIED};
+use triumvir_adapter::outbox::DATABASE;
 use triumvir_client::Client;
 use triumvir_messages::Marks;
 use triumvir_participant::{
@@ -91,16 +91,9 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
         let (shared, mut tasks) = (&self.shared, lock(&self.tasks));
         let _ = shared.writes.set(registered.writes.clone());
         let (marks, writes) = (self.marks.clone(), registered.writes.clone());
-        let (has_outbox, config) = (!shared.progress.is_empty(), &shared.config);
-        let states = [
-            (DECLARED, config.is_alone),
-            (IMPLIED, config.cannot_prepare),
-        ];
-        tasks.spawn(async move {
-            for (key, is_so) in states {
-                marks.set(key, has_outbox && is_so, &writes).await;
-            }
-        });
+        let config = &shared.config;
+        let is_alone = !shared.progress.is_empty() && (config.is_alone || config.cannot_prepare);
+        tasks.spawn(async move { marks.set(DATABASE, is_alone, &writes).await });
         let mut former = shared.batches.destinations();
         former.extend(lock(&shared.claims).keys().cloned());
         let former = former.iter().filter_map(|at| at.parse().ok());

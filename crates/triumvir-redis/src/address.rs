@@ -97,9 +97,11 @@ fn decoded(text: &str) -> String {
 fn parameters<'a>(query: &'a str, known: &[&str]) -> Result<BTreeMap<&'a str, &'a str>, String> {
     let mut given = BTreeMap::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        // Without a value, it may be the rest of a password that has a question mark.
-        let (name, value) = pair.split_once('=').unwrap_or(("without a value", ""));
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if !known.contains(&name) {
+            if query.contains('@') {
+                return Err("a question mark in a password must be written as %3F".to_owned());
+            }
             let known = known.join(", ");
             return Err(format!(
                 "the parameter {name} is not supported, only {known}"
@@ -153,7 +155,7 @@ mod tests {
             "redis://host?db=two",
             "rediss://host?ssl=false",
             "redis://host?sentinel_password=hunter2",
-            "redis://:a?hunter2@host",
+            "redis://:a?hunter2=x@host",
             "redis+sentinel://:hunter2@host",
         ] {
             assert!(

@@ -406,3 +406,66 @@ async fn a_locked_row_in_postgres() -> anyhow::Result<()> {
 async fn a_locked_row_in_mysql() -> anyhow::Result<()> {
     a_locked_row_delays_no_other(Server::mysql().await?).await
 }
+
+/// Proves: a waiting row whose part somebody has spoilt is bad, and not taken for delivered. When it is corrected, only the
+/// receiver that lacks it gets it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_is_spoilt_while_it_waits_is_bad() -> anyhow::Result<()> {
+    let (good, picky) = (
+        Partner::start([OK; 2]).await?,
+        Partner::start(["422 No"; 2]).await?,
+    );
+    let (setup, partners) = (
+        Setup::new().one_replica(),
+        [("good", &good), ("picky", &picky)],
+    );
+    let rig = start(Server::postgres().await?, setup, &partners).await?;
+    rig.sql(&row(&["good", "picky"], "k", "1")).await?;
+    wait_backlog(&rig, "picky:1/0").await?;
+    rig.sql("update triumvir_outbox set part = 'x' || part")
+        .await?;
+    rig.wait_rows("bad:1").await?;
+    rig.sql("update triumvir_outbox set part = substr(part, 2)")
+        .await?;
+    picky.recover();
+    rig.outbox("retry", &["--all"]).await?;
+    rig.wait_rows("").await?;
+    ensure!(picky.confirmed() == ["1"] && good.confirmed() == ["1"]);
+    Ok(())
+}
+
+/// Proves: a pause for which a receiver has asked holds for messages from elsewhere, too, until an operator ends it.
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_after_holds_for_all_senders() -> anyhow::Result<()> {
+    let busy = Partner::start(["429 Later\r\nretry-after: 3600", OK]).await?;
+    let rig = start(
+        Server::postgres().await?,
+        Setup::new().one_replica(),
+        &[("a", &busy)],
+    )
+    .await?;
+    let first = triumvir_client::publish("a", "x");
+    rig.system
+        .client
+        .transaction()
+        .at("hooks", first)
+        .commit()
+        .await?;
+    let wait_answer = async |name: &str| {
+        wait("the answer", async || {
+            let listed = rig
+                .system
+                .run_ok(&["outbox", "list", name, "--to", "a"])
+                .await?
+                .stdout;
+            Ok(listed.contains("answered 429").then_some(()).ok_or(listed))
+        })
+        .await
+    };
+    wait_answer("hooks").await?;
+    rig.sql(&row(&["a"], "k", "1")).await?;
+    wait_answer(ORDERS).await?;
+    ensure!(busy.ids("1").is_empty());
+    rig.outbox("retry", &["--to", "a", "--all"]).await?;
+    busy.wait_confirmed(&["1"]).await
+}

@@ -165,7 +165,7 @@ pub struct Found {
     pub warning: Option<String>,
     /// Why applications cannot prepare work there.
     pub hindrance: Option<&'static str>,
-    /// Whether the server's settings or rights allow no prepared work at all.
+    /// Whether the participant's settings, or those of the server, allow no prepared work at all.
     pub cannot_prepare: bool,
     /// Why the journal cannot be used now. `header` is empty then.
     pub obstacle: Option<Obstacle>,

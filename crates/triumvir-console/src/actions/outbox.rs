@@ -18,6 +18,7 @@ pub(crate) struct Repair {
     rows: Rows,
     /// Only the messages to this receiver. Empty for all.
     to: String,
+    key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -29,14 +30,21 @@ enum Rows {
 }
 
 impl Repair {
-    /// `path` is `DATABASE/DESTINATION/ROWS`, perhaps with `/RECEIVER` behind it. `ROWS` is the id of a bad row, `STATE.ID`,
+    /// `path` is `DATABASE/DESTINATION/ROWS`, perhaps with `/to.NAME` and `/key.KEY` behind it. `ROWS` is the id of a bad row, `STATE.ID`,
     /// `all` for the bad ones, or `undelivered`.
     pub(super) fn find(path: &str, drops: bool) -> Option<Self> {
-        let mut segments = path.splitn(4, '/');
+        let mut segments = path.split('/');
         let (database, at, rows) = (segments.next()?, segments.next()?, segments.next()?);
         // For the holder, an empty name means all.
         let named = |segment| name(segment).filter(|name| !name.is_empty());
-        let to = segments.next().map_or(Some(String::new()), named)?;
+        let (mut to, mut key) = (String::new(), None);
+        for segment in segments {
+            match segment.split_once('.')? {
+                ("to", name) => to = named(name)?,
+                ("key", name) => key = Some(named(name)?),
+                _ => return None,
+            }
+        }
         Some(Self {
             drops,
             database: name(database)?,
@@ -51,6 +59,7 @@ impl Repair {
                 (id, None) => Rows::One(id.parse().ok()?, "bad"),
             },
             to,
+            key,
         })
     }
 
@@ -139,13 +148,18 @@ impl Repair {
             drop: self.drops,
             because: because.unwrap_or_default(),
             state: state.to_owned(),
-            filter: (!self.to.is_empty()).then(|| OutboxFilter {
+            filter: (!self.to.is_empty() || self.key.is_some()).then(|| OutboxFilter {
+                key: self.key.clone(),
                 to: self.to.clone(),
                 ..OutboxFilter::default()
             }),
             resume: None,
         };
         match (source.holder(database)?.repair(request).await?, id) {
+            ((0, 1..), Some(id)) => Err(format!(
+                "the row {id} is on its way, or has messages that the search has left out"
+            )
+            .into()),
             ((0, _), Some(id)) => Err(format!("the row {id} is gone, or is not {state}").into()),
             ((0, _), None) if state == "bad" => {
                 Err(format!("there are no bad rows for {}", self.at).into())

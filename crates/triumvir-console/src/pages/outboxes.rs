@@ -85,12 +85,13 @@ impl Selection {
         format!("&to={}&key={}", segment(&self.to), segment(&self.key))
     }
 
-    /// What follows the rows in the address of an action, so that it leaves other receivers alone.
-    fn receiver(&self) -> String {
-        match self.to.is_empty() {
-            true => String::new(),
-            false => format!("/{}", segment(&self.to)),
-        }
+    /// What follows the rows in the address of an action, so that it leaves alone what the search has left out.
+    fn narrowing(&self) -> String {
+        let given = [("to", &self.to), ("key", &self.key)].into_iter();
+        let given = given.filter(|(_, text)| !text.is_empty());
+        given
+            .map(|(name, text)| format!("/{name}.{}", segment(text)))
+            .collect()
     }
 }
 

@@ -195,8 +195,9 @@ impl<B: Broker> Publisher<B> {
 
     /// Has the cluster record it if the broker has lost a batch that it had confirmed. The next batch would hide that.
     pub(super) async fn report_loss(&self, connection: &B::Connection) -> Result<(), Ended> {
-        let (shared, confirmed) = (&self.shared, self.shared.journal.last_batch()?.confirmed);
-        if confirmed == 0 {
+        let (shared, last) = (&self.shared, self.shared.journal.last_batch()?);
+        let confirmed = last.confirmed;
+        if confirmed == 0 || last.place != self.place(connection) {
             return Ok(());
         }
         let loss = self.patiently(connection, connection.loss(confirmed));

@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Ended, Publisher, TICK};
-use crate::deliveries::attempt;
 use crate::journal::Waiting;
 use crate::records::{Broker, Connection, Undelivered};
 
@@ -56,12 +55,13 @@ impl<B: Broker> Publisher<B> {
             }
             let has_dropped = shared.has_dropped.swap(false, Ordering::SeqCst);
             let retried = shared.refused.take_retried();
-            for queue in queues.values_mut() {
+            for (to, queue) in &mut queues {
                 if has_dropped {
                     queue.retain(|number| !matches!(shared.journal.message(number), Ok(None)));
                 }
                 for number in &retried {
                     if queue.contains(*number) {
+                        shared.pauses.end(to);
                         queue.retry(*number);
                     }
                 }
@@ -91,16 +91,15 @@ impl<B: Broker> Publisher<B> {
         queue: &mut Queue,
         attempts: &mut JoinSet<Attempt>,
     ) -> Result<(), Ended> {
-        let time = self.shared.config.call_timeout;
         while let Some(number) = queue.take(self.shared.config.in_flight_max) {
             let Some(one) = self.shared.journal.message(number)? else {
                 queue.remove(number);
                 continue;
             };
             self.before_sending().await?;
-            let connection = connection.clone();
+            let (shared, connection) = (self.shared.clone(), connection.clone());
             attempts.spawn(async move {
-                let answer = attempt(&*connection, &one.message, time).await;
+                let answer = shared.attempt(&connection, &one.message).await;
                 (one, answer)
             });
         }

@@ -1,3 +1,5 @@
+//! The order and the pauses of one receiver's messages.
+
 use tokio::time::advance;
 
 use super::*;

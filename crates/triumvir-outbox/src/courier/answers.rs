@@ -9,9 +9,9 @@ use triumvir_messages::records::Undelivered;
 use triumvir_wire::v1::{DeliverResponse, DeliveryResult};
 
 use super::lane::Id;
-use super::{Attempt, Courier, next_of};
+use super::{Attempt, Courier, check, next_of};
 use crate::notes::{Changes, Notes, storable};
-use crate::part;
+use crate::part::{self, Head};
 use crate::table::{Answer, Range, Row, State, Table};
 
 /// How often locked rows are looked at.
@@ -172,9 +172,21 @@ impl Courier {
             failed.attempts += u32::from(matches!(fact, Fact::Failed(_)));
             failed.ended |= matches!(fact, Fact::Ended(_));
         }
+        if let Err(cause) = check(row, &heads) {
+            notes.spoil(&cause);
+            changes.mark(row, State::Bad, Some(notes.text()));
+            self.survey.demand();
+            return false;
+        }
+        // No lane knows of a receiver that somebody has written into the part.
+        let is_known =
+            |head: &Head| !notes.is_open(head) || notes.receivers().any(|name| name == head.to);
+        if !heads.iter().all(is_known) {
+            self.survey.demand();
+        }
         for head in &heads {
             if notes.is_open(head) && notes.has_ended(&head.to) {
-                self.bad.hold(head, row.id);
+                self.bad.hold_waiting(head, row.id);
             }
         }
         self.conclude(row, &heads, &mut notes, changes);

@@ -1,6 +1,6 @@
 //! The first waiting messages of one receiver. The others are only in the table, so memory does not grow with them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 
 use tokio::time::Instant;
@@ -42,6 +42,8 @@ pub(super) struct BadKeys {
     first: HashMap<u64, i64>,
     /// The bad rows.
     pub(super) tally: Tally,
+    /// The waiting rows that have such a message.
+    pub(super) waiting: BTreeSet<i64>,
 }
 
 impl BadKeys {
@@ -60,7 +62,13 @@ impl BadKeys {
         }
     }
 
-    pub(super) fn hold(&mut self, head: &Head, row: i64) {
+    /// Adds a message whose retries have ended, while its row waits for other receivers.
+    pub(super) fn hold_waiting(&mut self, head: &Head, row: i64) {
+        self.waiting.insert(row);
+        self.hold(head, row);
+    }
+
+    fn hold(&mut self, head: &Head, row: i64) {
         if let Some(hash) = self.hash(head) {
             let first = self.first.entry(hash).or_insert(row);
             *first = row.min(*first);
@@ -78,7 +86,7 @@ impl BadKeys {
 
     /// The hashes stay the same, because the messages that are on their way keep theirs.
     pub(super) fn clear(&mut self) {
-        (self.first, self.tally) = Default::default();
+        (self.first, self.tally, self.waiting) = Default::default();
     }
 }
 
@@ -127,10 +135,18 @@ impl Lane {
         bad: &mut BadKeys,
     ) {
         let own = heads.iter().filter(|head| head.to == name);
-        for head in own.filter(|head| notes.is_open(head)) {
+        let mut own = own.filter(|head| notes.is_open(head)).peekable();
+        if own.peek().is_none()
+            && notes.receivers().any(|one| one == name)
+            && !notes.has_ended(name)
+        {
+            // Somebody has changed its part. The attempt fails, and corrects the notes.
+            self.queue.add((row.id, 0), None, notes.since());
+        }
+        for head in own {
             let (id, key) = ((row.id, head.number), bad.hash(head));
             if notes.has_ended(name) {
-                bad.hold(head, row.id);
+                bad.hold_waiting(head, row.id);
             } else if bad.blocks(head, row.id) || self.queue.contains(id) {
             } else if let Some(blocker) = key.and_then(|key| self.queue.blocker(key)) {
                 self.leave_out(blocker, row.id);

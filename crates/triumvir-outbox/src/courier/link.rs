@@ -108,7 +108,7 @@ impl Link {
         &mut self,
         database: &str,
         row: &Row,
-        number: u32,
+        (number, ends_pause): (u32, bool),
         json: Result<&str, &str>,
     ) -> impl Future<Output = Answer<DeliverResponse>> + use<> {
         let (waiter, response) = oneshot::channel();
@@ -122,6 +122,7 @@ impl Link {
                     number,
                     message: json.to_owned(),
                     tag: self.next_tag,
+                    ends_pause,
                 });
             }
             (Ok(_), Err(_)) => drop(waiter),

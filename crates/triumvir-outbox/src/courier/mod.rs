@@ -21,7 +21,7 @@ use self::answers::Facts;
 use self::lane::{BadKeys, Id, Lane};
 pub(crate) use self::link::Link;
 use self::survey::Survey;
-use crate::notes::{Changes, Notes, storable};
+use crate::notes::{self, Changes, Notes, storable};
 use crate::part::{self, Head};
 use crate::table::{Answer, Filter, Range, Row, State, Table, next_page};
 
@@ -48,6 +48,8 @@ pub(crate) struct Courier {
     lanes: BTreeMap<String, Lane>,
     bad: BadKeys,
     survey: Survey,
+    /// The receivers whose next message an operator has retried.
+    retried: BTreeSet<String>,
     attempts: JoinSet<Attempt>,
     /// The attempts that have ended, and what is to be written about them.
     ended: Vec<Attempt>,
@@ -67,6 +69,7 @@ impl Courier {
             lanes: BTreeMap::new(),
             bad: BadKeys::default(),
             survey: Survey::default(),
+            retried: BTreeSet::new(),
             attempts: JoinSet::new(),
             ended: Vec::new(),
             facts: Facts::default(),
@@ -78,6 +81,7 @@ impl Courier {
     /// An operator has changed rows, and has retried those of these receivers.
     pub(crate) fn begin_anew(&mut self, retried: &BTreeSet<String>) {
         self.survey.demand();
+        self.retried.extend(retried.iter().cloned());
         for name in retried {
             if let Some(lane) = self.lanes.get_mut(name) {
                 lane.queue.resume();
@@ -104,7 +108,7 @@ impl Courier {
             if let Err(cause) = check(row, &heads) {
                 tracing::warn!(at = self.at, id = row.id, "a row of the outbox is bad");
                 self.bad.add(row, &heads, None);
-                changes.mark(row, State::Bad, Some(storable(&cause)));
+                changes.mark(row, State::Bad, Some(refusal(row, &cause)));
                 continue;
             }
             let mut notes = Notes::of(row).unwrap_or_default();
@@ -143,6 +147,9 @@ impl Courier {
             self.bad.add(row, heads, Some(notes));
         }
         let waits = state == Some(State::Waiting);
+        if !waits {
+            self.bad.waiting.remove(&row.id);
+        }
         self.partly_bad += u64::from(waits && notes.is_partly_bad());
         waits
     }
@@ -181,47 +188,67 @@ impl Courier {
     ) -> Answer<()> {
         let mut ids: Vec<_> = taken.keys().map(|(row, _)| *row).collect();
         ids.dedup();
-        let mut narrowed = BTreeSet::new();
-        let mut range = Range::all(&self.at, State::Waiting);
+        let (at, mut narrowed) = (self.at.clone(), BTreeSet::new());
+        let mut range = Range::all(&at, State::Waiting);
         while let Some(rows) = next_of(table, &mut range, &ids).await? {
             for row in &rows {
-                let (heads, notes) = (part::heads(row), Notes::of(row).unwrap_or_default());
-                let messages = part::messages(row, true);
-                for head in heads.iter().filter(|head| notes.is_open(head)) {
-                    let id = (row.id, head.number);
-                    if notes.has_ended(&head.to) || self.bad.blocks(head, row.id) {
-                        continue;
-                    }
-                    let Some(name) = taken.remove(&id) else {
-                        continue;
-                    };
-                    let lane = self.lanes.entry(name.clone()).or_default();
-                    let json = match &messages {
-                        Ok(all) if name == head.to => Ok(&*all[head.number as usize - 1].json),
-                        Ok(_) => Err("its receiver was changed while it waited"),
-                        Err(why) => Err(&**why),
-                    };
-                    let is_large = json.is_ok_and(|json| json.len() > SMALL_BYTES);
-                    if is_large && (std::mem::take(&mut lane.ahead) > 0 || narrowed.contains(&name))
-                    {
-                        lane.queue.put_back(id);
-                        narrowed.insert(name);
-                        continue;
-                    }
-                    let answer = self.link.deliver(&self.database, row, head.number, json);
-                    let only_of = (heads.len() == 1).then_some(row.created);
-                    self.attempts.spawn(async move {
-                        Attempt {
-                            id,
-                            receiver: name,
-                            only_of,
-                            answer: answer.await,
-                        }
-                    });
-                }
+                self.send_row(row, taken, &mut narrowed);
             }
         }
         Ok(())
+    }
+
+    /// Sends the messages of `row` that were `taken`, and removes them from there. The lanes that are `narrowed` have met a
+    /// large message while they were sending ahead.
+    fn send_row(
+        &mut self,
+        row: &Row,
+        taken: &mut BTreeMap<Id, String>,
+        narrowed: &mut BTreeSet<String>,
+    ) {
+        let (heads, notes) = (part::heads(row), Notes::of(row).unwrap_or_default());
+        let (messages, own) = (
+            part::messages(row, true),
+            taken.range((row.id, 0)..=(row.id, u32::MAX)),
+        );
+        for (id, name) in own
+            .map(|(id, name)| (*id, name.clone()))
+            .collect::<Vec<_>>()
+        {
+            let head = heads
+                .iter()
+                .find(|head| head.number == id.1 && head.to == name);
+            let is_over = |head| !notes.is_open(head) || self.bad.blocks(head, row.id);
+            if notes.has_ended(&name) || head.is_some_and(is_over) {
+                continue;
+            }
+            taken.remove(&id);
+            let json = match (&messages, head) {
+                (Ok(all), Some(head)) => Ok(&*all[head.number as usize - 1].json),
+                (Ok(_), None) => Err("its part was changed while it waited"),
+                (Err(why), _) => Err(&**why),
+            };
+            let lane = self.lanes.entry(name.clone()).or_default();
+            let is_large = json.is_ok_and(|json| json.len() > SMALL_BYTES);
+            if is_large && (std::mem::take(&mut lane.ahead) > 0 || narrowed.contains(&name)) {
+                lane.queue.put_back(id);
+                narrowed.insert(name);
+                continue;
+            }
+            let ends_pause = self.retried.remove(&name);
+            let answer = self
+                .link
+                .deliver(&self.database, row, (id.1, ends_pause), json);
+            let only_of = (heads.len() == 1).then_some(row.created);
+            self.attempts.spawn(async move {
+                Attempt {
+                    id,
+                    receiver: name,
+                    only_of,
+                    answer: answer.await,
+                }
+            });
+        }
     }
 
     /// Waits until there is something to do, but no longer than `pause`.
@@ -258,9 +285,21 @@ async fn next_of(
     }
 }
 
+/// The column `error` of a malformed row. One that was edited keeps the notes of what is confirmed.
+fn refusal(row: &Row, cause: &str) -> String {
+    let notes = Notes::of(row).filter(|notes| notes.receivers().next().is_some());
+    notes.map_or(storable(cause), |mut notes| {
+        notes.spoil(cause);
+        notes.text()
+    })
+}
+
 /// Fails unless each message of the row is well formed, and can have a lane.
 fn check(row: &Row, heads: &[Head]) -> Result<(), String> {
     part::messages(row, true)?;
+    if !notes::fit(heads) {
+        return Err("it has too many receivers: insert several rows".to_owned());
+    }
     let is_wrong = |head: &&Head| !is_receiver(&head.to) || head.to.len() > 200;
     heads.iter().find(is_wrong).map_or(Ok(()), |head| {
         let Head { number, to, .. } = head;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Courier, PAGE};
+use super::{Courier, PAGE, next_of};
 use crate::notes::{self, Changes, Notes};
 use crate::part;
 use crate::relay::compare_pause;
@@ -68,7 +68,8 @@ impl Courier {
             let (bad, waiting) = (Range::all(&at, State::Bad), Range::all(&at, State::Waiting));
             let has_none = known.count == 0 && self.lanes.is_empty() && self.bad.is_empty();
             let is_stray = has_none && table.tally(waiting, 1).await?.count > 0;
-            if !is_stray && table.tally(bad, known.count + 1).await? == known {
+            let is_same = !is_stray && table.tally(bad, known.count + 1).await? == known;
+            if is_same && self.are_still_waiting(table).await? {
                 self.survey.next_look = Some(began + compare_pause(known, began));
                 return Ok(false);
             }
@@ -87,6 +88,16 @@ impl Courier {
         self.survey.unparked = Some(self.find_waiting(table, &at).await?);
         self.survey.next_look = Some(Instant::now() + compare_pause(self.bad.tally, began));
         Ok(true)
+    }
+
+    /// Whether the waiting rows that hold keys as bad ones do are all there.
+    async fn are_still_waiting(&self, table: &impl Table) -> Answer<bool> {
+        let ids = Vec::from_iter(self.bad.waiting.iter().copied());
+        let (mut range, mut count) = (Range::all(&self.at, State::Waiting), 0);
+        while let Some(rows) = next_of(table, &mut range, &ids).await? {
+            count += rows.len();
+        }
+        Ok(count == ids.len())
     }
 
     /// Tells each lane where its rows are. Returns the highest id.

@@ -70,6 +70,8 @@ impl<T: Table> Relay<T> {
             true => Link::open(&self.shared.config.credentials, at, &own.address).await?,
             false => None,
         };
+        // Batches know nothing of notes, so operators must not split rows meanwhile.
+        self.progress().has_receivers = link.is_some();
         self.ask_again = (kind == WEBHOOK && link.is_none()).then(|| Instant::now() + ASK_EVERY);
         match (link, &mut self.courier) {
             (Some(link), Some(courier)) => courier.link.replace(link),

@@ -142,10 +142,14 @@ fn drop_row(found: &Found, state: State, has_receivers: bool, changes: &mut Chan
 fn retry_row(found: &Found, state: State, has_receivers: bool, changes: &mut Changes) -> Done {
     let notes = found.notes.clone().filter(|_| has_receivers);
     let mut notes = match (state, notes) {
+        (State::Bad, notes) if found.heads.is_empty() => {
+            changes.mark(&found.row, State::Ready, notes.as_ref().map(Notes::text));
+            return Done::Changed;
+        }
         (State::Ready, _) | (State::Waiting, None) => return Done::Nothing,
         (State::Sent, notes) if has_receivers => notes.unwrap_or_default(),
         (State::Waiting | State::Bad, Some(notes)) => notes,
-        (State::Sent | State::Later, _) if !found.is_whole => return Done::Spared,
+        (State::Sent | State::Later | State::Bad, _) if !found.is_whole => return Done::Spared,
         (_, notes) => {
             changes.mark(&found.row, State::Ready, notes.as_ref().map(Notes::text));
             return Done::Changed;
@@ -158,6 +162,13 @@ fn retry_row(found: &Found, state: State, has_receivers: bool, changes: &mut Cha
                 notes.confirmed.insert(head.number, sent / 1000);
             }
         }
+    }
+    // Its part may have been corrected, and have other receivers now.
+    if found.is_whole && state == State::Bad {
+        notes
+            .failed
+            .values_mut()
+            .for_each(|failed| failed.ended = false);
     }
     let mut stopped = found
         .selected()

@@ -47,6 +47,8 @@ pub struct Journal {
     has_work: bool,
     /// Whether the server must allow prepared transactions.
     needs_prepare: bool,
+    /// Whether the settings allow nothing but the outbox.
+    is_only_outbox: bool,
     /// How long that work may wait for its commit request.
     orphan_after: Duration,
 }
@@ -82,6 +84,7 @@ impl Journal {
             call_timeout,
             has_work: false,
             needs_prepare: false,
+            is_only_outbox: false,
             orphan_after: Duration::MAX,
         })
     }
@@ -102,6 +105,16 @@ impl Journal {
     pub fn with_outbox(self, has_outbox: bool) -> Self {
         Self {
             needs_prepare: self.needs_prepare && !has_outbox,
+            ..self
+        }
+    }
+
+    /// Says whether the settings allow nothing but the outbox.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_outbox(self, is_only_outbox: bool) -> Self {
+        Self {
+            is_only_outbox,
             ..self
         }
     }
@@ -274,7 +287,9 @@ impl JournalServer for Journal {
     async fn look(&self, link: &mut Link) -> Result<Found, String> {
         let is_placed = link.statements.is_some();
         let found = look::look(&link.connection, &self.name_lock.names, is_placed);
-        found.await.map_err(reason)
+        let mut found = found.await.map_err(reason)?;
+        found.cannot_prepare |= self.is_only_outbox;
+        Ok(found)
     }
 
     fn has_work(&self) -> bool {

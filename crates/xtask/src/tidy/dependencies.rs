@@ -75,7 +75,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     (
         "triumvir-messages",
-        &["wire", "storage", "participant", "adapter"],
+        &["wire", "transport", "storage", "participant", "adapter"],
     ),
     (
         "triumvir-outbox",
@@ -86,6 +86,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "client",
             "participant",
             "adapter",
+            "messages",
         ],
     ),
     ("triumvir-activemq", &["messages"]),

@@ -6,6 +6,7 @@ use triumvir_wire::v1;
 
 use super::Place;
 use crate::command::prepared::connect;
+use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::globals::Globals;
 use crate::output::Output;
@@ -39,7 +40,12 @@ impl Places {
         output: &Output,
     ) -> anyhow::Result<Self> {
         request.destination = at.clone().unwrap_or_default();
-        let mut own = holder(database, globals).await?;
+        let mut own = holder(database, globals).await.map_err(|error| match Failure::of(&error) {
+            failure if failure.exit == Exit::Unreachable => failure
+                .next(format!("`triumvir cluster status` says whether the replicas run, and whether {database} has a holder"))
+                .into(),
+            _ => error,
+        })?;
         let described = own.describe(request.clone()).await.map_err(Failure::from)?;
         let mut described = described.ok_or_else(|| {
             Failure::usage(format!("{database} has no outbox")).next(format!(
@@ -60,6 +66,9 @@ impl Places {
         let mut adapters = Vec::new();
         for (name, answer) in brokers.iter().zip(join_all(asked).await) {
             match answer {
+                Ok((_, answer)) if answer.destinations.is_empty() => output.note(format!(
+                    "messages at the adapter {name} are left out, because it has an earlier version. `triumvir participant orphans {name}` lists them"
+                )),
                 Ok((_, answer)) if answer.destinations.iter().all(say::is_quiet) => {}
                 Ok((adapter, answer)) => {
                     described.destinations.extend(answer.destinations);

@@ -196,7 +196,11 @@ pub(crate) fn start_copy(
     database: PostgresConfig,
 ) -> anyhow::Result<copies::Running> {
     let journal = Postgres::journal(&around.settings.participant.name, &database);
-    let journal = journal.map(|journal| journal.with_outbox(!around.outbox.is_empty()));
+    let journal = journal.map(|journal| {
+        journal
+            .with_outbox(!around.outbox.is_empty())
+            .only_outbox(around.outbox.is_only)
+    });
     database::start_copy(around, journal, move |config, folder, facts| {
         Postgres::in_term(config, folder, facts, database.clone())
     })
