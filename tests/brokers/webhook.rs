@@ -114,7 +114,12 @@ async fn requests_pass_a_proxy_with_a_token_and_two_signatures() -> anyhow::Resu
         .environment("NO_PROXY", "")
         .args_of(
             EVENTS,
-            &["--secret-file", &secret_file, "--token-files", &tokens],
+            &[
+                "--secret-file",
+                &secret_file,
+                "--bearer-token-files",
+                &tokens,
+            ],
         );
     let adapter = Adapter::start(setup, "webhook:far=http://far.invalid/in".to_owned()).await?;
     std::fs::write(&secret, format!("\u{feff}{OTHER_SECRET}\r\n{SECRET}\r\n"))?;

@@ -61,7 +61,7 @@ pub(crate) struct ServiceExtra {
     takeover_after: Duration,
     secret: Option<String>,
     secret_file: Option<PathBuf>,
-    token_file: Option<PathBuf>,
+    bearer_token_file: Option<PathBuf>,
     service_tls: Option<PathBuf>,
     #[serde(with = "humantime_serde")]
     call_timeout: Duration,
@@ -82,7 +82,7 @@ impl Default for ServiceExtra {
             url,
             secret: None,
             secret_file: None,
-            token_file: None,
+            bearer_token_file: None,
             service_tls: None,
             call_timeout,
         }
@@ -104,7 +104,7 @@ const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "Where the service accepts the requests: http://HOST:PORT/PATH, https://…, grpc://HOST:PORT or grpcs://… [required]"),
     key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A service on another machine must have one, or mutual TLS [default: none, requests are not signed]"),
     key("secret_file", Kind::Path, "FILE", "A file with the secret, or with two during a rotation. It is read for each request"),
-    key("token_file", Kind::Path, "FILE", "A file with a bearer token for the header authorization. It is read for each request"),
+    key("bearer_token_file", Kind::Path, "FILE", "A file with a bearer token for the header authorization. It is read for each request"),
     key("service_tls", Kind::Path, "DIR", "For grpcs://, a directory with the service's authority in ca.crt, and for mutual TLS with this adapter's tls.crt and tls.key [default: the machine's authorities]"),
     key("call_timeout", Kind::Time, "TIME", "How long the service may take to answer a request before it is retried"),
 ];
@@ -161,8 +161,12 @@ fn service(extra: &ServiceExtra) -> anyhow::Result<ServiceConfig> {
     Ok(ServiceConfig {
         secret: secret(extra.secret.as_ref(), extra.secret_file.as_ref())?,
         tls: extra.service_tls.clone(),
-        token: (extra.token_file.clone().map(Token::in_file).transpose())
-            .map_err(Failure::usage)?,
+        token: (extra
+            .bearer_token_file
+            .clone()
+            .map(Token::in_file)
+            .transpose())
+        .map_err(Failure::usage)?,
         url: extra.url.clone(),
         call_timeout: extra.call_timeout,
     })

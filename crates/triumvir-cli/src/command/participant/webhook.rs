@@ -57,7 +57,7 @@ pub(crate) struct WebhookExtra {
     secret: Option<String>,
     secret_file: Option<PathBuf>,
     secret_files: BTreeMap<String, PathBuf>,
-    token_files: BTreeMap<String, PathBuf>,
+    bearer_token_files: BTreeMap<String, PathBuf>,
     #[serde(default, with = "humantime_serde")]
     retry_for: Option<Duration>,
     /// That of all brokers.
@@ -84,7 +84,7 @@ const KEYS: &[Key] = &[
     key("secret", Kind::Text, "SECRET", "The secret that signs the requests: whsec_ and random bytes in base64. A receiver on another machine must have one [default: none, requests are not signed]"),
     key("secret_file", Kind::Path, "FILE", "A file with the secret, or with two during a rotation. It is read for each request"),
     key("secret_files", Kind::Map, "LIST", "Such files for receivers with a secret of their own: NAME=FILE,NAME=FILE,…"),
-    key("token_files", Kind::Map, "LIST", "Files with a bearer token for the header authorization, for the receivers that need one: NAME=FILE,NAME=FILE,… Each is read for each request"),
+    key("bearer_token_files", Kind::Map, "LIST", "Files with a bearer token for the header authorization, for the receivers that need one: NAME=FILE,NAME=FILE,… Each is read for each request"),
     key("retry_for", Kind::Time, "TIME", "For how long a message is retried. It is then bad, and kept until an operator retries or drops it [default: for ever]"),
     key("outbox_bytes_max", Kind::Number, "BYTES", "How many bytes the messages of transactions may use that no receiver has confirmed. If they use more, new transactions with messages are refused. The rows of an outbox do not count. With a journal in a database, the default is 64 MiB"),
     key("in_flight_max", Kind::Number, "N", "How many requests may be on their way to each receiver at the same time"),
@@ -120,7 +120,7 @@ fn open(list: &str, own: &WebhookExtra) -> anyhow::Result<Webhooks> {
             .secrets
             .extend(secret.map(|secret| (name.clone(), secret)));
     }
-    for (name, file) in &own.token_files {
+    for (name, file) in &own.bearer_token_files {
         let token = Token::in_file(file.clone()).map_err(anyhow::Error::msg)?;
         settings.tokens.insert(name.clone(), token);
     }

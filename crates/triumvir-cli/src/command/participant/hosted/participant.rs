@@ -31,7 +31,7 @@ impl Table {
     /// The files that it names. One that is missing may still be on its way to this machine.
     pub(super) fn files(&self) -> impl Iterator<Item = PathBuf> {
         let text = |key: &str| self.0.get(key)?.as_str();
-        let secrets = ["secret_files", "token_files"]
+        let secrets = ["secret_files", "bearer_token_files"]
             .into_iter()
             .filter_map(|key| self.0.get(key)?.as_object())
             .flat_map(Map::values)
@@ -40,7 +40,7 @@ impl Table {
             "url_file",
             "user_file",
             "secret_file",
-            "token_file",
+            "bearer_token_file",
             "properties",
         ]
         .into_iter()
