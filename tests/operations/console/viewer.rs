@@ -58,7 +58,7 @@ async fn a_viewer_is_offered_no_repair_of_an_outbox() -> anyhow::Result<()> {
     rig.sql(&message("nowhere", "a", "a1")).await?;
     compare(
         &mut rig.system,
-        &[("outboxes", "Bad rows for events", "-rows/")],
+        &[("outboxes", "Bad and waiting rows for events", "-rows/")],
     )
     .await
 }
