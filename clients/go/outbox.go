@@ -23,6 +23,11 @@ const (
 
 	insertRow   = "INSERT INTO triumvir_outbox (at, part) "
 	insertLater = "INSERT INTO triumvir_outbox (at, part, not_before) "
+
+	// MariaDB and MySQL convert a time to the zone of the session and back. In the hour that occurs twice, that can
+	// make it early. This expression then adds the difference, so that the row is late instead.
+	neverEarly = "(SELECT FROM_UNIXTIME(GREATEST(t, 2 * t - UNIX_TIMESTAMP(FROM_UNIXTIME(t))))" +
+		" FROM (SELECT CAST(? AS DECIMAL(16, 6)) AS t) AS given)"
 )
 
 // An Execer is the transaction in which an [Outbox] writes: a [sql.Tx], that of sqlx, or a result of [Wrap] with the
@@ -40,16 +45,28 @@ type Outbox struct {
 	MySQL bool
 	// Trace is as in [Config]. Each message without the header traceparent gets the trace context.
 	Trace func(ctx context.Context, header http.Header)
+}
 
+// NotBefore returns tx for rows that are delivered no earlier than t, and keep no order with other rows. The table
+// needs the column not_before, which `triumvir outbox migration` adds. With the zero time, the rows are ordinary ones.
+// In MariaDB and MySQL, a write returns [ErrRefused] for a time after 2038-01-19 03:14:07 UTC.
+//
+// Pass the result directly to a method of [Outbox]. Its own ExecContext returns [ErrRefused].
+func NotBefore(tx Execer, t time.Time) Execer {
+	if earlier, isTimed := tx.(timedExecer); isTimed {
+		tx = earlier.tx
+	}
+	return timedExecer{tx, t}
+}
+
+type timedExecer struct {
+	tx        Execer
 	notBefore time.Time
 }
 
-// NotBefore returns a copy whose rows are delivered no earlier than t, and keep no order with other rows. The table
-// needs the column not_before, which `triumvir outbox migration` adds. With the zero time, the rows are ordinary ones.
-// In MariaDB and MySQL, a write returns [ErrRefused] for a time after 2038-01-19 03:14:07 UTC.
-func (o Outbox) NotBefore(t time.Time) Outbox {
-	o.notBefore = t
-	return o
+// ExecContext refuses, because a wrapper around the result of NotBefore would otherwise write a row without its time.
+func (timedExecer) ExecContext(context.Context, string, ...any) (sql.Result, error) {
+	return nil, refusedf("the result of NotBefore runs no statements. Pass it directly to a method of Outbox")
 }
 
 // Publish writes one row with 1 to 1,000 messages, and at most 2 MiB, for the broker with this participant's name.
@@ -119,8 +136,12 @@ func (o Outbox) insert(ctx context.Context, tx Execer, at string, part fields) e
 	if o.MySQL {
 		values = "?, ?"
 	}
-	if !o.notBefore.IsZero() {
-		expression, arg, err := o.timeInSQL()
+	var notBefore time.Time
+	if timed, isTimed := tx.(timedExecer); isTimed {
+		tx, notBefore = timed.tx, timed.notBefore
+	}
+	if !notBefore.IsZero() {
+		expression, arg, err := o.timeInSQL(notBefore)
 		if err != nil {
 			return err
 		}
@@ -133,12 +154,12 @@ func (o Outbox) insert(ctx context.Context, tx Execer, at string, part fields) e
 	return err
 }
 
-// timeInSQL returns an expression and its argument, which do not depend on the time zone of the session.
-func (o Outbox) timeInSQL() (string, any, error) {
+// timeInSQL returns an expression and its argument, which are not early in any time zone of the session.
+func (o Outbox) timeInSQL(notBefore time.Time) (string, any, error) {
 	// The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
 	first, last := time.Unix(1, 0).UTC(), time.Unix(math.MaxInt32, 0).UTC()
 	// Rounding up to the column's precision keeps the row from being early.
-	t := o.notBefore.Add(time.Microsecond - 1).Truncate(time.Microsecond).UTC()
+	t := notBefore.Add(time.Microsecond - 1).Truncate(time.Microsecond).UTC()
 	if t.Before(first) {
 		t = first
 	}
@@ -148,7 +169,7 @@ func (o Outbox) timeInSQL() (string, any, error) {
 	if t.After(last) {
 		return "", nil, refusedf("in MariaDB and MySQL, the time of a row of the outbox is at most %v, not %v", last, t)
 	}
-	return "FROM_UNIXTIME(?)", fmt.Sprintf("%d.%06d", t.Unix(), t.Nanosecond()/1000), nil
+	return neverEarly, fmt.Sprintf("%d.%06d", t.Unix(), t.Nanosecond()/1000), nil
 }
 
 // insertAlone writes no row that nobody would commit. Only MariaDB and MySQL read its comment.

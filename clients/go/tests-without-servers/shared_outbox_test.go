@@ -77,11 +77,18 @@ func TestTheFakeTakesRowsWithoutADatabase(t *testing.T) {
 	fails(t, errorOf(fake.ExecContext(ctx, "delete from t")), nil, "only rows of the outbox")
 }
 
+func TestAWrapperDoesNotDropTheTimeOfARow(t *testing.T) {
+	fake := triumvirtest.NewFake(t)
+	wrapper := struct{ triumvir.Execer }{triumvir.NotBefore(fake, fake.Now().Add(time.Hour))}
+	fails(t, outbox.Start(t.Context(), wrapper, "order", "1", nil), triumvir.ErrRefused, "directly")
+	equal(t, len(fake.Relayed()), 0)
+}
+
 func TestTheFakeKeepsARowUntilItsTime(t *testing.T) {
 	for _, own := range []triumvir.Outbox{{}, {MySQL: true}} {
 		ctx, fake := t.Context(), triumvirtest.NewFake(t)
-		ok(t, own.NotBefore(fake.Now().Add(time.Hour)).Start(ctx, fake, "order", "later", nil))
-		ok(t, own.NotBefore(fake.Now()).Start(ctx, fake, "order", "now", nil))
+		ok(t, own.Start(ctx, triumvir.NotBefore(fake, fake.Now().Add(time.Hour)), "order", "later", nil))
+		ok(t, own.Start(ctx, triumvir.NotBefore(fake, fake.Now()), "order", "now", nil))
 		fake.Advance(time.Hour - time.Millisecond)
 		equal(t, len(fake.Relayed()), 1)
 		fake.Advance(time.Millisecond)

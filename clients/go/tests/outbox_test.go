@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -147,40 +148,56 @@ func newOutboxWithTimes(database string) {
 	execute(database, "alter table triumvir_outbox add column not_before "+either("timestamptz", "timestamp(6) null"))
 }
 
+func loadAutumn() {
+	root := must(sql.Open("mysql", os.ExpandEnv("root@tcp(127.0.0.1:$MYSQL_TCP_PORT)/mysql?multiStatements=true")))
+	defer root.Close()
+	must(root.Exec(string(must(os.ReadFile("../../autumn.sql")))))
+}
+
 func TestARowKeepsItsTimeInAnyTimeZone(t *testing.T) {
 	newOutboxWithTimes("orders")
-	later := outbox.NotBefore(time.Unix(2_000_000_000, 1).In(time.FixedZone("", -7*3600)))
+	if isMySQL {
+		loadAutumn()
+	}
+	exact, repeated := time.Unix(2_000_000_000, 1).In(time.FixedZone("", -7*3600)), time.Unix(1_900_000_600, 0)
 	count := func(seconds string) (rows int) {
 		stored := either("round(extract(epoch from not_before)::numeric, 6)", "unix_timestamp(not_before)")
 		ok(t, auditors["orders"].QueryRow("select count(*) from triumvir_outbox where "+stored+" = "+seconds).Scan(&rows))
-		execute("orders", "delete from triumvir_outbox")
 		return rows
 	}
 	eachShop(t, func(t *testing.T, s *shop) {
 		ctx := t.Context()
 		ok(t, s.orders.Inner(ctx, func(h Handle) error {
+			later := triumvir.NotBefore(h.Execer, exact)
 			return cmp.Or(
-				errorOf(h.Execer.ExecContext(ctx, either("set local timezone = 'Asia/Tokyo'", "set time_zone = '+09:00'"))),
-				later.Publish(ctx, h.Execer, "events", triumvir.Message{To: "a", Data: 1}),
-				later.Start(ctx, h.Execer, "order", "1", nil),
-				later.Signal(ctx, h.Execer, "order", "1", "paid", nil),
-				later.NotBefore(time.Time{}).Start(ctx, h.Execer, "order", "2", nil),
+				errorOf(h.Execer.ExecContext(ctx, either("set local timezone = 'Asia/Tokyo'", "set time_zone = 'Autumn'"))),
+				outbox.Publish(ctx, later, "events", triumvir.Message{To: "a", Data: 1}),
+				outbox.Start(ctx, later, "order", "1", nil),
+				outbox.Signal(ctx, later, "order", "1", "paid", nil),
+				outbox.Start(ctx, triumvir.NotBefore(later, time.Time{}), "order", "2", nil),
+				outbox.Start(ctx, triumvir.NotBefore(later, repeated), "order", "3", nil),
 				errorOf(h.Execer.ExecContext(ctx, either("select 1", "set time_zone = default"))))
 		}))
 		equal(t, count("2000000000.000001"), 3)
+		equal(t, count(either("1900000600", "1900004200")), 1)
+		equal(t, len(takeRows(t)), 5)
 	})
-	ok(t, outbox.NotBefore(time.Unix(-5, 0)).Start(t.Context(), auditors["orders"], "order", "1", nil))
+	ok(t, outbox.Start(t.Context(), triumvir.NotBefore(auditors["orders"], time.Unix(-5, 0)), "order", "1", nil))
 	equal(t, count("1"), 1)
 	if isMySQL {
-		err := outbox.NotBefore(time.Unix(1<<31, 0)).Start(t.Context(), auditors["orders"], "order", "1", nil)
+		err := outbox.Start(t.Context(), triumvir.NotBefore(auditors["orders"], time.Unix(1<<31, 0)), "order", "1", nil)
 		fails(t, err, triumvir.ErrRefused, "at most 2038")
+		manual := must(sql.Open("mysql", dsn("orders")+"?autocommit=0"))
+		defer manual.Close()
+		err = outbox.Start(t.Context(), triumvir.NotBefore(manual, exact), "order", "1", nil)
+		fails(t, err, triumvir.ErrRefused, "autocommit off")
 	}
 }
 
 func TestTheFakeRelaysNoRowBeforeItsTime(t *testing.T) {
 	newOutboxWithTimes("orders")
 	ctx, db, fake := t.Context(), auditors["orders"], triumvirtest.NewFake(t)
-	ok(t, outbox.NotBefore(fake.Now().Add(time.Hour)).Start(ctx, db, "order", "later", nil))
+	ok(t, outbox.Start(ctx, triumvir.NotBefore(db, fake.Now().Add(time.Hour)), "order", "later", nil))
 	ok(t, outbox.Start(ctx, db, "order", "now", nil))
 	for i, by := range []time.Duration{time.Hour - time.Millisecond, time.Millisecond} {
 		fake.Advance(by)

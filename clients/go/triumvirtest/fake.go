@@ -104,12 +104,12 @@ func (f *Fake) Started() map[string]json.RawMessage { return f.frozen.Started() 
 
 // Relay delivers the committed rows of the outbox in db, and deletes them. It starts and signals the fake's sagas, and
 // only records messages. It stops with an error at a row that it cannot deliver. A row of
-// [triumvir.Outbox.NotBefore] stays until [Fake.Now] has reached its time.
+// [triumvir.NotBefore] stays until [Fake.Now] has reached its time.
 func (f *Fake) Relay(ctx context.Context, db *sql.DB) error { return f.frozen.Relay(ctx, db) }
 
 // ExecContext makes the fake a [triumvir.Execer], for tests without a database. It takes only the statement of a
 // [triumvir.Outbox], and delivers that row at once, or else when the transaction in ctx commits. A row of
-// [triumvir.Outbox.NotBefore] then waits until [Fake.Advance] or [Fake.RunFor] reaches its time.
+// [triumvir.NotBefore] then waits until [Fake.Advance] or [Fake.RunFor] reaches its time.
 func (f *Fake) ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error) {
 	return f.frozen.ExecContext(ctx, statement, args...)
 }

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
+import mysql from "mysql2/promise";
 import { Malformed, outbox, Refused } from "triumvir";
 import { INPUT, RELAYED, THREE, writeThree } from "./outbox-rows.mjs";
 import * as shop from "./shop.mjs";
@@ -161,7 +163,27 @@ async function storesTheTime(run) {
   assert.match((await takeRows())[0][1], /"\? \$1 :time"/);
 }
 
+async function loadAutumn() {
+  const root = await mysql.createConnection({ ...shop.settings("mysql", "root"), multipleStatements: true });
+  await root.query(readFileSync(new URL("../../autumn.sql", import.meta.url), "utf8")).finally(() => root.end());
+}
+
 withEach("a row with a time", (stack) => {
+  test("is not early in the hour that occurs twice", { skip: !isMysql }, async (test) => {
+    await Promise.all([addTimes(test), loadAutumn()]);
+    const write = async (db) => {
+      await stack.run(db, "set @zone = @@time_zone, time_zone = 'Autumn'");
+      await outbox(db, { notBefore: new Date(1_900_000_600_000) }).start("order", 1);
+      await stack.run(db, "set time_zone = @zone");
+    };
+    await stack.client.transact((t) => stack.at(t, "orders", write));
+    const stored = () => query("orders", "select unix_timestamp(not_before) as seconds from triumvir_outbox");
+    await until(async () => (await stored()).length);
+    const [{ seconds }] = await stored();
+    await takeRows();
+    assert.equal(Number(seconds), 1_900_004_200);
+  });
+
   test("keeps it in a block", async (test) => {
     await addTimes(test);
     await storesTheTime((work) => stack.client.transact((t) => stack.at(t, "orders", work)));

@@ -60,6 +60,10 @@ export async function written(all: [pg.PoolClient, Knex.Transaction, Sql, Entity
   for (const one of all) await outbox(one).publish("events", { to: "orders", data: 1 }, { to: "orders", data: 2 });
   // @ts-expect-error: a message needs a destination.
   await outbox(all[0]).publish("events", { data: 1 });
+  for (const one of all.map(outbox)) await one.start("order", 1);
+  await outbox(all[0], { notBefore: new Date() }).start("order", 1);
+  // @ts-expect-error: a number is no option.
+  outbox(all[0], Date.now());
 }
 
 export async function count(triumvir: Triumvir, pool: pg.Pool, fake: Fake): Promise<number> {

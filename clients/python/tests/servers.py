@@ -22,13 +22,13 @@ def url(database):
     return "postgres://{PGUSER}@{PGHOST}:{PGPORT}/".format_map(os.environ) + database
 
 
-def connect(database):
+def connect(database, mysql_user="app"):
     # conftest.py imports this module also where no driver is installed.
     import psycopg
     import pymysql
 
     if IS_MYSQL:
-        return pymysql.connect(**{**PYMYSQL, "user": "app"}, database=database, autocommit=True)
+        return pymysql.connect(**{**PYMYSQL, "user": mysql_user}, database=database, autocommit=True)
     return psycopg.connect(dbname=database, autocommit=True)
 
 

@@ -8,6 +8,7 @@ import uuid
 from contextlib import closing, nullcontext, suppress
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from pathlib import Path
 
 import outboxes
 import pytest
@@ -125,19 +126,28 @@ def test_only_the_attempt_at_a_local_step_that_commits_has_rows(stack, at, monke
     assert rows(at) == [{"publish": [{"to": "a", "data": 1}]}]
 
 
+@pytest.fixture(scope="module")
+def autumn():
+    if IS_MYSQL:
+        with closing(servers.connect("mysql", "root")) as root, root.cursor() as cursor:
+            for statement in (Path(__file__).parents[2] / "autumn.sql").read_text().split(";")[:-1]:
+                cursor.execute(statement)
+
+
 @using(stacks.ALL)
-def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended):
+def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended, autumn):
     time = datetime.fromtimestamp(2_000_000_000, timezone(timedelta(hours=-7))).replace(microsecond=1)
 
     async def work(transaction):
         async with stack.at(transaction, "stock") as stock:
             outbox = outbox_on(stack, stock)
-            await stack.execute(stock, "set time_zone = '+09:00'" if IS_MYSQL else "set local timezone = 'Asia/Tokyo'")
+            await stack.execute(stock, "set time_zone = 'Autumn'" if IS_MYSQL else "set local timezone = 'Asia/Tokyo'")
             await done(outbox.publish(at, MESSAGE, not_before=time))
             await done(outbox.start(at, 1, not_before=time))
             await done(outbox.signal(at, 1, "paid", not_before=time))
             await done(outbox.signal_or_start(at, 1, "paid", not_before=time))
             await done(outbox.publish(at, MESSAGE))
+            await done(outbox.publish(at, MESSAGE, not_before=datetime.fromtimestamp(1_900_000_600, timezone.utc)))
             if IS_MYSQL:
                 await stack.execute(stock, "set time_zone = default")
                 with pytest.raises(ValueError, match="at most 2038"):
@@ -147,7 +157,8 @@ def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended):
     assert servers.left_prepared() == []
     seconds = "unix_timestamp(not_before)" if IS_MYSQL else "extract(epoch from not_before)"
     stored = servers.query("stock", f"select {seconds} from triumvir_outbox order by id")
-    assert [one and f"{one:.6f}" for (one,) in stored] == ["2000000000.000001"] * 4 + [None]
+    repeated = "1900004200.000000" if IS_MYSQL else "1900000600.000000"
+    assert [one and f"{one:.6f}" for (one,) in stored] == ["2000000000.000001"] * 4 + [None, repeated]
 
 
 @using([stack for stack in stacks.DRIVERS if stack.autocommit] + stacks.DJANGO[:1])
@@ -231,6 +242,13 @@ if stacks.HAS_DJANGO:
             monkeypatch.setattr("project.Router.allow_migrate", lambda *_: False, raising=False)
             manage("migrate")
             assert "triumvir_outbox" not in connections["orders"].introspection.table_names()
+
+    def test_the_extension_is_that_of_the_program():
+        kind = "mysql" if IS_MYSQL else "postgres"
+        printed = subprocess.check_output([program(), "outbox", "migration", kind], text=True)
+        statements = re.sub("(?m)^--.*", "", printed).split(";")[:-1]
+        own = STATEMENTS["mysql" if IS_MYSQL else "postgresql"]
+        assert [one.split() for one in own] == [one.split() for one in statements]
 
     def test_a_migration_of_the_project_extends_the_table(monkeypatch):
         migration = migrations.Migration("0002_extend_outbox", "shop")

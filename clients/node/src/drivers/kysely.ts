@@ -23,6 +23,12 @@ export function raw(sql: string): object {
   };
 }
 
+/** Returns what the template `sql` would for two texts with an expression between them. */
+export function around(sqlFragments: string[], expression: Native): object {
+  const node = { kind: "RawNode", sqlFragments, parameters: [expression.toOperationNode()] };
+  return { expressionType: undefined, toOperationNode: () => node };
+}
+
 export const kysely: Library = {
   recognises: (db) => typeof db.withoutPlugins === "function" && typeof db.connection === "function" && !db.isTransaction,
 

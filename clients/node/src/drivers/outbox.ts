@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import type { Method, Native } from "../branches/driver";
 import { scopes } from "../branches/scopes";
 import { Malformed } from "../common/errors";
-import { raw } from "./kysely";
+import { around, raw } from "./kysely";
 import { IS_HANDLE } from "./native";
 import { UNLIMITED } from "./prisma";
 import { shapeOf } from "./shapes";
@@ -17,6 +17,12 @@ const AUTOCOMMIT = 2;
 const TABLE = "triumvir_outbox";
 // The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
 const [FIRST, LAST] = [1000, (2 ** 31 - 1) * 1000];
+// MariaDB and MySQL convert a time to the zone of the session and back. In the hour that occurs twice, that can
+// make it early. This expression then adds the difference, so that the row is late instead.
+const NEVER_EARLY = [
+  "(SELECT FROM_UNIXTIME(GREATEST(t, 2 * t - UNIX_TIMESTAMP(FROM_UNIXTIME(t)))) FROM (SELECT CAST(",
+  " AS DECIMAL(16, 6)) AS t) AS given)",
+];
 const NO_AUTOCOMMIT = "autocommit is off, so nothing would commit this row: give `outbox` a transaction of Kysely";
 
 /** A statement, as the texts around its values. */
@@ -38,7 +44,7 @@ function insertOf(at: string, part: string, notBefore: number | undefined, isMys
     return { texts: [`INSERT INTO ${TABLE} (at, part) VALUES (`, ", ", ")"], values: [at, part] };
   }
   // Some libraries declare the type of a parameter, and others convert its value to the type that the server infers.
-  const [before, after] = isMysql ? ["FROM_UNIXTIME(", ")"] : ["CAST(CAST(", " AS text) AS timestamptz)"];
+  const [before, after] = isMysql ? NEVER_EARLY : ["CAST(CAST(", " AS text) AS timestamptz)"];
   return {
     texts: [`INSERT INTO ${TABLE} (at, part, not_before) VALUES (`, ", ", `, ${before}`, `${after})`],
     values: [at, part, timeText(notBefore, isMysql)],
@@ -84,8 +90,8 @@ export function insertRow(db: Native, at: string, part: string, notBefore?: numb
     const later = (builder: Native) => {
       const isMysql = !db.getExecutor().adapter.supportsTransactionalDdl;
       const time = builder.val(row(isMysql).values[2]);
-      const { cast, fn } = builder;
-      return { at, part, not_before: isMysql ? fn("FROM_UNIXTIME", [time]) : cast(cast(time, "text"), "timestamptz") };
+      const { cast } = builder;
+      return { at, part, not_before: isMysql ? around(NEVER_EARLY, time) : cast(cast(time, "text"), "timestamptz") };
     };
     const insert = (own: Native) => own.insertInto(TABLE).values(notBefore === undefined ? { at, part } : later).execute();
     return needsAutocommit(db) ? aloneInKysely(db, insert) : insert(db);
@@ -97,7 +103,7 @@ export function insertRow(db: Native, at: string, part: string, notBefore?: numb
     const source = own.dataSource ?? own.connection;
     const isMysql = /^(mysql|mariadb)$/.test(source?.options?.type);
     const [, , time] = row(isMysql).values;
-    const fields = time ? { at, part, not_before: () => (isMysql ? "FROM_UNIXTIME(:time)" : ":time") } : { at, part };
+    const fields = time ? { at, part, not_before: () => (isMysql ? NEVER_EARLY.join(":time") : ":time") } : { at, part };
     const insert = manager.createQueryBuilder().insert().into(TABLE, Object.keys(fields)).values(fields);
     if (time) insert.setParameter("time", time);
     const isPool = isMysql && !own.queryRunner;

@@ -23,6 +23,12 @@ INSERT_LATER = "INSERT INTO triumvir_outbox (at, part, not_before) VALUES ({}, {
 # The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
 FIRST = datetime(1970, 1, 1, 0, 0, 1, tzinfo=timezone.utc)
 LAST = datetime(2038, 1, 19, 3, 14, 7, tzinfo=timezone.utc)
+# MariaDB and MySQL convert a time to the zone of the session and back. In the hour that occurs twice, that can
+# make it early. This expression then adds the difference, so that the row is late instead.
+NEVER_EARLY = (
+    "(SELECT FROM_UNIXTIME(GREATEST(t, 2 * t - UNIX_TIMESTAMP(FROM_UNIXTIME(t))))"
+    " FROM (SELECT CAST({} AS DECIMAL(16, 6)) AS t) AS given)"
+)
 MESSAGES_MAX = 1000
 PART_MAX = 2 << 20
 
@@ -213,9 +219,9 @@ def checked_time(time: datetime | None) -> datetime | None:
 
 
 def time_in_sql(vendor: str, time: datetime) -> tuple[str, object]:
-    """An expression and its value for a time in UTC. They do not depend on the time zone of the session."""
+    """An expression and its value for a time in UTC. They are not early in any time zone of the session."""
     if vendor == "mysql":
-        return "FROM_UNIXTIME({})", f"{time.timestamp():.6f}"
+        return NEVER_EARLY, f"{time.timestamp():.6f}"
     return "{}", time.strftime("%Y-%m-%d %H:%M:%S.%f") if vendor == "sqlite" else time
 
 

@@ -18,7 +18,7 @@ Insert = Callable[[BaseOutbox, str, str, Optional[datetime]], Steps[None]]
 
 # If the table has no column `not_before`, the inner query finds that of `absent`. An error would end the transaction.
 DUE = """SELECT id, at, part FROM triumvir_outbox one, (SELECT %s AS not_before) absent
-WHERE NOT EXISTS (SELECT 1 FROM triumvir_outbox same WHERE same.id = one.id AND not_before > %s) ORDER BY id"""
+WHERE NOT EXISTS (SELECT 1 FROM triumvir_outbox same WHERE same.id = one.id AND %s) ORDER BY id"""
 
 
 class Relay:
@@ -48,8 +48,10 @@ class Relay:
             return delivered
         vendor = vendor_of(connection)
         expression, value = time_in_sql(vendor, now)
+        # In MariaDB and MySQL, that expression can be late, and the present must be exact.
+        is_later = "UNIX_TIMESTAMP(not_before) > {}" if vendor == "mysql" else f"not_before > {expression}"
         null = "CAST(NULL AS timestamptz)" if vendor == "postgresql" else "NULL"
-        for row in (yield from execute(connection, DUE % (null, expression), value)):
+        for row in (yield from execute(connection, DUE % (null, is_later), value)):
             number, at, part = row.values() if isinstance(row, Mapping) else row
             delivered.append((yield from self._deliver(at, part)))
             yield from execute(connection, "DELETE FROM triumvir_outbox WHERE id = {}", number)

@@ -41,6 +41,11 @@ public final class Outbox {
     // The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
     private static final Instant FIRST = Instant.ofEpochSecond(1);
     private static final Instant LAST = Instant.ofEpochSecond(Integer.MAX_VALUE);
+    // MariaDB and MySQL convert a time to the zone of the session and back. In the hour that occurs twice, that can
+    // make it early. This expression then adds the difference, so that the row is late instead.
+    private static final String NEVER_EARLY =
+            "(SELECT FROM_UNIXTIME(GREATEST(t, 2 * t - UNIX_TIMESTAMP(FROM_UNIXTIME(t))))"
+                    + " FROM (SELECT CAST(? AS DECIMAL(16, 6)) AS t) AS given)";
 
     /**
      * One row.
@@ -74,7 +79,7 @@ public final class Outbox {
             // Rounding up to the column's precision keeps the row from being early.
             Instant time = notBefore.isBefore(FIRST) ? FIRST : notBefore.plusNanos(999).truncatedTo(ChronoUnit.MICROS);
             String insert = "INSERT INTO triumvir_outbox (at, part, not_before) VALUES (?, ?, "
-                    + (isMySql ? "FROM_UNIXTIME(?))" : "?)");
+                    + (isMySql ? NEVER_EARLY : "?") + ")";
             try (PreparedStatement statement = connection.prepareStatement(insert)) {
                 statement.setString(1, at);
                 statement.setString(2, part);

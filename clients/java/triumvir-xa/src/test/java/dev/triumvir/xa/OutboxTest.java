@@ -11,6 +11,8 @@ import dev.triumvir.servers.Database;
 import dev.triumvir.servers.Nats;
 import dev.triumvir.xa.SagaStatus.State;
 import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -70,9 +72,12 @@ class OutboxTest extends SagaScenario {
         boolean isPostgres = kind.equals("postgres");
         String type = isPostgres ? "timestamptz" : "timestamp(6) null";
         server.execute(database, "alter table triumvir_outbox add column not_before " + type);
+        if (!isPostgres) {
+            server.execute("mysql", Files.readString(Path.of("../../autumn.sql")).strip().split(";"));
+        }
         try (Connection connection = server.connect(database);
                 Statement statement = connection.createStatement()) {
-            statement.execute(isPostgres ? "set time zone 'Asia/Tokyo'" : "set time_zone = '+09:00'");
+            statement.execute(isPostgres ? "set time zone 'Asia/Tokyo'" : "set time_zone = 'Autumn'");
             Outbox outbox = Outbox.on(connection);
             Outbox later = outbox.notBefore(Instant.ofEpochSecond(2_000_000_000, 1)).traced(() -> null);
             later.publish("events", "orders", 1);
@@ -80,6 +85,7 @@ class OutboxTest extends SagaScenario {
             later.signal("order", "1", "paid", 1);
             outbox.notBefore(Instant.MIN).start("order", "2", null);
             outbox.start("order", "3", null);
+            outbox.notBefore(Instant.ofEpochSecond(1_900_000_600)).start("order", "repeated", null);
             if (!isPostgres) {
                 assertThatIllegalArgumentException()
                         .isThrownBy(() -> outbox.notBefore(Instant.ofEpochSecond(1L << 31)).start("order", "4", null))
@@ -88,8 +94,9 @@ class OutboxTest extends SagaScenario {
         }
         String seconds = isPostgres ? "extract(epoch from not_before)" : "unix_timestamp(not_before)";
         String query = "select cast(coalesce(" + seconds + ", 0) as decimal(20, 6)) from triumvir_outbox order by id";
-        assertThat(server.query(database, query))
-                .containsExactly("2000000000.000001", "2000000000.000001", "2000000000.000001", "1.000000", "0.000000");
+        String exact = "2000000000.000001";
+        String repeated = isPostgres ? "1900000600.000000" : "1900004200.000000";
+        assertThat(server.query(database, query)).containsExactly(exact, exact, exact, "1.000000", "0.000000", repeated);
     }
 
     @Test
