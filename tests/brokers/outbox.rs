@@ -7,6 +7,7 @@ mod extended;
 mod faults;
 mod ordinary;
 mod others;
+mod repairs;
 pub(crate) mod rig;
 mod rust;
 mod twins;

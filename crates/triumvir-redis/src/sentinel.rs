@@ -45,7 +45,7 @@ pub(crate) struct View {
     epoch: u64,
     primary: (String, u16),
     is_failing_over: bool,
-    /// How many replicas follow the primary.
+    /// How many replicas follow the primary, or could be promoted although they do not.
     replicas: usize,
 }
 
@@ -55,9 +55,16 @@ impl View {
             let flags = one.get("flags");
             flags.is_some_and(|flags| flags.split(',').any(|own| own == flag))
         };
-        let follows = |one: &&Fields| {
-            let link = one.get("master-link-status");
-            link.is_some_and(|link| link == "ok") && !has(one, "s_down")
+        let number = |one: &Fields, name| one.get(name)?.parse::<i64>().ok();
+        // Sentinel promotes a replica without its link, too, unless that has been down for so long.
+        let down_max = number(primary, "down-after-milliseconds")?.saturating_mul(10);
+        let counts = |one: &&Fields| {
+            let follows = one
+                .get("master-link-status")
+                .is_some_and(|link| link == "ok");
+            let is_candidate = number(one, "slave-priority") != Some(0)
+                && number(one, "master-link-down-time") <= Some(down_max);
+            (follows || is_candidate) && !has(one, "s_down")
         };
         Some(Self {
             epoch: primary.get("config-epoch")?.parse().ok()?,
@@ -66,7 +73,7 @@ impl View {
                 primary.get("port")?.parse().ok()?,
             ),
             is_failing_over: has(primary, "failover_in_progress"),
-            replicas: replicas.iter().filter(follows).count(),
+            replicas: replicas.iter().filter(counts).count(),
         })
     }
 
@@ -172,7 +179,7 @@ impl Watched {
             true => Ok(()),
             false => Err(BrokerError::Lost(format!(
                 "only {confirmed} of {replicas} replicas confirm writes. Messages wait until the others do, or until \
-                 Sentinel takes them for down"
+                 Sentinel takes them for down. One that stays without its link needs `replica-priority 0`"
             ))),
         }
     }

@@ -10,7 +10,7 @@ use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response, Url};
+use reqwest::{Client, ClientBuilder, Response, Url};
 use tower::ServiceExt as _;
 
 use crate::{Secret, StartError, Token, tls};
@@ -78,6 +78,15 @@ impl Endpoint {
     ///
     /// See [`StartError`].
     pub fn new(url: &str, proofs: Proofs, call_timeout: Duration) -> Result<Self, StartError> {
+        Self::with(Client::builder(), url, proofs, call_timeout)
+    }
+
+    fn with(
+        http: ClientBuilder,
+        url: &str,
+        proofs: Proofs,
+        call_timeout: Duration,
+    ) -> Result<Self, StartError> {
         let url = parse(url)?;
         let is_local = url.host_str().is_some_and(is_local);
         if proofs.secret.is_none() && !is_local {
@@ -86,7 +95,7 @@ impl Endpoint {
         if proofs.token.is_some() && (!url.username().is_empty() || url.password().is_some()) {
             return Err(StartError::TwoLogins);
         }
-        let http = Client::builder()
+        let http = http
             .use_preconfigured_tls(tls::for_http(url.scheme() == "https")?)
             .user_agent(USER_AGENT)
             .redirect(Policy::none())
@@ -193,7 +202,43 @@ pub fn explain(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpListener, TcpSocket, TcpStream};
+    use tokio::time::timeout;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_silent_address_leaves_time_for_the_next() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let silent = socket.listen(1).unwrap();
+        let (first, mut queued) = (silent.local_addr().unwrap(), Vec::new());
+        // Linux answers no further attempt while the queue of a listener is full.
+        while let Ok(one) = timeout(Duration::from_millis(500), TcpStream::connect(first)).await {
+            queued.push(one.unwrap());
+        }
+        let second = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = [first, second.local_addr().unwrap()];
+        tokio::spawn(async move {
+            let (mut stream, _) = second.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+            stream
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .await
+                .unwrap();
+        });
+        let http = Client::builder().resolve_to_addrs("localhost", &addresses);
+        let call_timeout = Duration::from_secs(9);
+        let endpoint =
+            Endpoint::with(http, "http://localhost/", Proofs::default(), call_timeout).unwrap();
+        let answer = timeout(
+            call_timeout,
+            endpoint.post("id", HeaderMap::new(), Vec::new()),
+        )
+        .await;
+        assert_eq!(answer.unwrap().unwrap().status(), 204);
+    }
 
     #[test]
     fn the_user_of_a_url_is_sent_as_basic() {

@@ -1,11 +1,18 @@
 //! A database that uses only its outbox needs nothing of XA, and goes on by itself when it has lost writes.
 
+use std::fs::File;
+use std::path::Path;
+use std::process::Stdio;
+
 use anyhow::{Context as _, ensure};
+use tokio::process::Command;
 use triumvir_client::payload;
 use triumvir_tests::{Setup, wait};
 
 use super::rig::{ORDERS, Rig, Server, message};
 use crate::brokers::nats::EVENTS;
+
+const ONLY: &str = "--adapters-outbox-only";
 
 /// Saves the server's files, or puts them `back`. To the cluster, that is a failover to a standby that lags.
 async fn copy_data(server: &mut Server, back: bool) -> anyhow::Result<()> {
@@ -22,15 +29,51 @@ async fn copy_data(server: &mut Server, back: bool) -> anyhow::Result<()> {
     }
 }
 
+/// Dumps the database into `file`, or loads that `back` into the same database while all runs.
+async fn dump(server: &Server, file: &Path, back: bool) -> anyhow::Result<()> {
+    let mut command = match server {
+        Server::Postgres(own) => {
+            let (program, option) = if back {
+                ("psql", "-1")
+            } else {
+                ("pg_dump", "--clean")
+            };
+            let mut command = Command::new(own.program_path(program));
+            command.args([option, &server.url()]);
+            command
+        }
+        Server::Mysql(own) => {
+            let program = if back { "mariadb" } else { "mariadb-dump" };
+            let mut command = Command::new(own.program_path(program)?);
+            let port = format!("-P{}", own.address().port());
+            command.args(["--no-defaults", "-h127.0.0.1", &port, "-uapp", ORDERS]);
+            command
+        }
+    };
+    match back {
+        true => command.stdin(File::open(file)?).stdout(Stdio::null()),
+        false => command.stdout(File::create(file)?),
+    };
+    ensure!(command.status().await?.success(), "{command:?} has failed");
+    Ok(())
+}
+
+/// How a database goes back in time.
+#[derive(Clone, Copy)]
+enum Restore {
+    Files,
+    Dump,
+}
+
 /// The journal of the broker is in the database, too. That loses the delivery of one row.
-async fn lose_writes(server: Server, flags: &[&str]) -> anyhow::Result<Rig> {
+async fn lose_writes(server: Server, flags: &[&str], restore: Restore) -> anyhow::Result<Rig> {
     let setup = Setup::new()
         .one_replica()
         .hosted(&[ORDERS])
         .replicas_with(&[&["--outbox", "orders=events"], flags].concat())
         .args_of(EVENTS, &["--journal", &server.url()]);
     let mut rig = Rig::start(server, setup).await?;
-    let mut all = Vec::new();
+    let (mut all, file) = (Vec::new(), tempfile::NamedTempFile::new()?);
     for data in ["first", "lost"] {
         all.push(data);
         rig.sql(&message("orders.new", "a", data)).await?;
@@ -38,14 +81,17 @@ async fn lose_writes(server: Server, flags: &[&str]) -> anyhow::Result<Rig> {
         rig.wait_no_batch().await?;
         rig.system.wait_none_listed(EVENTS).await?;
         rig.system.wait_settled().await?;
-        copy_data(&mut rig.server, data == "lost").await?;
+        match restore {
+            Restore::Files => copy_data(&mut rig.server, data == "lost").await?,
+            Restore::Dump => dump(&rig.server, file.path(), data == "lost").await?,
+        }
     }
     rig.sql(&message("orders.new", "a", "after")).await?;
     Ok(rig)
 }
 
-async fn goes_on(server: Server, flags: &[&str]) -> anyhow::Result<()> {
-    let rig = lose_writes(server, flags).await?;
+async fn goes_on(server: Server, flags: &[&str], restore: Restore) -> anyhow::Result<()> {
+    let rig = lose_writes(server, flags, restore).await?;
     rig.wait_stream(&["first", "lost", "after"]).await?;
     rig.wait_finding("may be delivered again").await
 }
@@ -53,18 +99,28 @@ async fn goes_on(server: Server, flags: &[&str]) -> anyhow::Result<()> {
 /// Its server allows no prepared transactions, so it needs no setting.
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_goes_on_after_lost_writes() -> anyhow::Result<()> {
-    goes_on(Server::postgres().await?, &[]).await
+    goes_on(Server::postgres().await?, &[], Restore::Files).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_goes_on_after_lost_writes() -> anyhow::Result<()> {
-    goes_on(Server::mysql().await?, &["--adapters-outbox-only"]).await
+    goes_on(Server::mysql().await?, &[ONLY], Restore::Files).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_goes_on_after_a_dump_is_restored() -> anyhow::Result<()> {
+    goes_on(Server::postgres().await?, &[], Restore::Dump).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_goes_on_after_a_dump_is_restored() -> anyhow::Result<()> {
+    goes_on(Server::mysql().await?, &[ONLY], Restore::Dump).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_can_prepare_waits_for_an_operator() -> anyhow::Result<()> {
     let server = triumvir_testkit::Postgres::start(&[]).await?;
-    let rig = lose_writes(Server::Postgres(server), &[]).await?;
+    let rig = lose_writes(Server::Postgres(server), &[], Restore::Files).await?;
     rig.wait_finding("journal go-on").await?;
     // Much longer than a journal that goes on by itself waits.
     tokio::time::sleep(std::time::Duration::from_secs(8)).await;

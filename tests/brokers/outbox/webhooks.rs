@@ -10,7 +10,7 @@ use triumvir_tests::{Setup, wait};
 use super::rig::{ORDERS, Rig, Server, insert};
 use crate::brokers::webhook::receiver::Receiver;
 
-const OK: &str = "200 OK";
+pub(super) const OK: &str = "200 OK";
 const DOWN: &str = "503 Service Unavailable";
 
 /// A receiver that answers by itself.
@@ -97,7 +97,7 @@ pub(super) fn row(receivers: &[&str], key: &str, data: &str) -> String {
 }
 
 /// The numbers of waiting and bad rows of each receiver, such as `dead:3/0`.
-async fn wait_backlog(rig: &Rig, wanted: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_backlog(rig: &Rig, wanted: &str) -> anyhow::Result<()> {
     wait(wanted, async || {
         let status = rig.outbox("status", &["--at", "hooks"]).await?;
         let all = status["destinations"][0]["receivers"].as_array();

@@ -184,3 +184,40 @@ async fn an_idle_adapter_leaves_a_silent_primary() -> anyhow::Result<()> {
     ensure!(replica.command(&["rpop", "new"]).await? == "2");
     Ok(())
 }
+
+/// Proves: a write does not count while a replica that Sentinel could promote lacks it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_without_its_link_is_waited_for() -> anyhow::Result<()> {
+    let (mut primary, replica) = pair().await?;
+    let sentinel = Sentinel::watch(&primary, 5000).await?;
+    let url = format!("redis+sentinel://127.0.0.1:{}/main", sentinel.port);
+    let adapter = Adapter::start(Setup::new().one_replica(), url).await?;
+    adapter.publish(&[publish("list:jobs", "1")]).await?;
+    adapter.drain().await?;
+    replica
+        .command(&[
+            "config",
+            "set",
+            "masterauth",
+            "wrong",
+            "masteruser",
+            "nobody",
+        ])
+        .await?;
+    primary
+        .command(&["client", "kill", "type", "replica"])
+        .await?;
+    sentinel
+        .wait_for("replicas", "master-link-status\nerr\n")
+        .await?;
+    adapter.publish(&[publish("list:jobs", "2")]).await?;
+    wait("the primary to have it", async || {
+        let length = primary.command(&["llen", "jobs"]).await?;
+        Ok((length == "2").then_some(()).ok_or(length))
+    })
+    .await?;
+    primary.kill().await?;
+    adapter.drain().await?;
+    ensure!(replica.command(&["rpop", "jobs", "9"]).await? == "1\n2");
+    Ok(())
+}

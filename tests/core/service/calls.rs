@@ -119,6 +119,19 @@ async fn the_url_may_have_a_user_and_answers_are_not_compressed() -> anyhow::Res
     till.check(txn, true).await
 }
 
+/// Proves: each call has the bearer token of the file.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_carry_a_bearer_token() -> anyhow::Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, "open-sesame\r\n")?;
+    let flags = ["--bearer-token-file", &file.path().to_string_lossy()];
+    let service = Service::start(&["bearer"], SECRET).await?;
+    let mut till = Till::open_with(Setup::new().args_of(PAYMENTS, &flags), service).await?;
+    let txn = draw_txn();
+    till.order(txn, 20).commit().await?;
+    till.check(txn, true).await
+}
+
 /// Proves: the client learns why `prepare` has failed, even if its repetition hangs.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reason_of_a_failing_prepare_is_kept() -> anyhow::Result<()> {

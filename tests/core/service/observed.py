@@ -2,7 +2,8 @@
 
 With the argument `slow`, each call is first answered with 202. With the names of calls, these are answered with 500. With
 `once`, the first `prepare` is answered with 500, and the next one hangs. With `zip`, answers are compressed if the client
-does not refuse that. With `user`, only calls of ann with the password `p@ss` are accepted.
+does not refuse that. With `user`, only calls of ann with the password `p@ss` are accepted. With `bearer`, only those
+with the token `open-sesame` are.
 
 Fails if a repeated call has another key than before, or two calls have the same.
 """
@@ -47,6 +48,8 @@ class Observed(payments.Payments):
     def do_POST(self):
         REQUEST.key = self.headers["Idempotency-Key"]
         if "user" in FAILING and self.headers["Authorization"] != USER:
+            return self.answer(401, {"text": "who are you?"})
+        if "bearer" in FAILING and self.headers["Authorization"] != "Bearer open-sesame":
             return self.answer(401, {"text": "who are you?"})
         super().do_POST()
 

@@ -67,6 +67,22 @@ impl<S: JournalServer> Copy<S> {
         }
     }
 
+    /// Like [`plan`](Self::plan), but a copy whose damaged journal [may go on](Self::go_on_alone) competes for the lock.
+    pub(super) async fn plan_for_lock(
+        &self,
+        connection: &mut S::Connection,
+        memory: &Memory,
+    ) -> Result<Plan, End> {
+        let plan = self.plan(&self.checkups.found.borrow(), memory);
+        if let Err(End::Refused(CopyFault::JournalDamaged, _)) = plan {
+            let found = self.checkups.found.borrow().clone();
+            if self.why_it_goes_on(connection, &found).await?.is_some() {
+                return Ok(Plan::Abandon);
+            }
+        }
+        plan
+    }
+
     /// Fails unless the journal is that of the cluster in the settings, as far as that can be known.
     fn check_cluster(&self, header: &Header) -> Result<(), End> {
         let config = &self.settings.participant;

@@ -1,6 +1,7 @@
 //! What the holder does with the connection that has the lock: the participant's jobs, pings, and a regular *probe*. The
 //! probe shows that the journal can be written, and that nobody else has changed it.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -25,6 +26,8 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 const SLOW: Duration = Duration::from_secs(2);
 /// The row of a transaction that is younger than this has not expired.
 const YOUNG: Duration = Duration::from_secs(60 * 60);
+/// About how many ended branches a probe looks for.
+const SAMPLE: usize = 100;
 
 const CHANGED: &str =
     "the tables of the journal were emptied or replaced while the holder was working";
@@ -34,8 +37,8 @@ const CHANGED: &str =
 struct Expected {
     /// See [`Header::holder`].
     holder: Option<Vec<u8>>,
-    /// An ended branch from before the last probe, and the last one.
-    ended: [Option<TxnId>; 2],
+    /// An ended branch from before the last probe, and all since. A dump from that time has the same `holder`.
+    ended: BTreeSet<TxnId>,
     due: Instant,
 }
 
@@ -43,18 +46,28 @@ impl Expected {
     fn of(header: &Header) -> Self {
         Self {
             holder: header.holder.clone(),
-            ended: [None; 2],
+            ended: BTreeSet::new(),
             due: Instant::now() + PROBE_EVERY,
         }
     }
 
     fn note(&mut self, changes: &Changes) {
-        let ended = changes
-            .put_branches
-            .iter()
-            .filter(|row| row.ended.is_some());
-        self.ended[1] = ended.map(|row| row.txn).max().max(self.ended[1]);
-        self.ended[0] = self.ended[0].or(self.ended[1]);
+        for row in &changes.put_branches {
+            // A carried branch can replace an ended one, and be deleted.
+            match row.ended {
+                Some(_) => self.ended.insert(row.txn),
+                None => self.ended.remove(&row.txn),
+            };
+        }
+    }
+
+    /// Ended branches that cannot have expired, evenly spread.
+    fn sample(&self) -> Vec<TxnId> {
+        let young = self.ended.range(TxnId::at_millis(millis_ago(YOUNG))..);
+        young
+            .step_by(self.ended.len() / SAMPLE + 1)
+            .copied()
+            .collect()
     }
 }
 
@@ -102,6 +115,7 @@ impl<S: JournalServer> Copy<S> {
                     let _ = answer.send(self.watched(server.read(connection, &wanted)).await?);
                 }
                 Some(Some(Job::Prune(prune))) => {
+                    expected.ended.retain(|txn| *txn > prune.up_to);
                     self.watched(server.prune(connection, &prune)).await?
                 }
                 Some(Some(Job::Registered)) => {
@@ -161,7 +175,7 @@ impl<S: JournalServer> Copy<S> {
             self.write(connection, &changes).await?;
             expected.holder = changes.put_state.pop().map(|row| row.value);
         }
-        expected.ended[0] = expected.ended[1];
+        expected.ended = expected.ended.pop_last().into_iter().collect();
         expected.due = Instant::now() + PROBE_EVERY;
         Ok(())
     }
@@ -185,15 +199,13 @@ impl<S: JournalServer> Copy<S> {
         if !server.is_empty() && (header.id.is_none() || header.holder != expected.holder) {
             return Ok(true);
         }
-        let young = TxnId::at_millis(millis_ago(YOUNG));
-        let Some(txn) = expected.ended[0].filter(|txn| *txn > young) else {
+        let sample = expected.sample();
+        if sample.is_empty() {
             return Ok(false);
-        };
-        let wanted = Wanted::These(vec![txn]);
-        Ok(self
-            .watched(self.server.read(connection, &wanted))
-            .await?
-            .is_empty())
+        }
+        let (count, wanted) = (sample.len(), Wanted::These(sample));
+        let found = self.watched(self.server.read(connection, &wanted)).await?;
+        Ok(found.len() < count)
     }
 
     pub(super) async fn write(

@@ -126,7 +126,7 @@ impl<S: JournalServer> Copy<S> {
         self.is_permitted.notify_one();
     }
 
-    /// Permits what `triumvir journal go-on` would, if the journal that has gone back serves only an outbox. Called with
+    /// Permits what `triumvir journal go-on` would, if a journal that is old or damaged serves only an outbox. Called with
     /// the lock. It waits first, so that a copy which reaches the newest state is accepted instead.
     pub(super) async fn go_on_alone(
         &self,
@@ -139,17 +139,29 @@ impl<S: JournalServer> Copy<S> {
             _ => Instant::now(),
         };
         self.gone_back.set(Some((state, since)));
-        if since.elapsed() < GO_ON_AFTER || found.has_moved() {
+        if since.elapsed() < GO_ON_AFTER {
             return Ok(());
         }
-        let marks = self.server.keys_of(connection, outbox::ALONE).await?;
-        let name = &self.settings.participant.name;
-        if let Some(why) = outbox::goes_on(name, &marks, found.cannot_prepare) {
+        if let Some(why) = self.why_it_goes_on(connection, found).await? {
             let reported = self.report_loss(why, Vec::new());
             self.pinging(connection, reported).await??;
             self.allow(JournalAction::GoOn, found);
         }
         Ok(())
+    }
+
+    /// See [`outbox::goes_on`]. A journal from another database never does.
+    pub(super) async fn why_it_goes_on(
+        &self,
+        connection: &mut S::Connection,
+        found: &Found,
+    ) -> Result<Option<&'static str>, String> {
+        if found.has_moved() {
+            return Ok(None);
+        }
+        let marks = self.server.keys_of(connection, outbox::ALONE).await?;
+        let name = &self.settings.participant.name;
+        Ok(outbox::goes_on(name, &marks, found.cannot_prepare))
     }
 
     async fn inspect(

@@ -241,7 +241,7 @@ impl<S: JournalServer> Copy<S> {
                 sleep(LOOK_EVERY).await;
                 continue;
             }
-            let plan = self.plan(&self.checkups.found.borrow(), memory)?;
+            let plan = self.plan_for_lock(connection, memory).await?;
             let idle_max = match plan {
                 Plan::Clear => NEVER,
                 Plan::Continue | Plan::Abandon => self.settings.takeover_after + delay,

@@ -177,7 +177,8 @@ impl<S: JournalServer> Copy<S> {
         let found = self.look(&mut connection).await?;
         let admission = self.admit(&found, is_witness, memory);
         let admission = self.pinging(&mut connection, admission).await?;
-        if let Err(End::Refused(CopyFault::JournalOld, _)) = &admission {
+        if let Err(End::Refused(CopyFault::JournalOld | CopyFault::JournalDamaged, _)) = &admission
+        {
             self.go_on_alone(&mut connection, &found).await?;
         }
         let admission = admission?;
