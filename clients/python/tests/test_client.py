@@ -91,7 +91,7 @@ def test_an_aborted_transaction_is_done_again(shop, triumvir_cluster, caplog):
 
 def test_an_expired_transaction_may_be_committed():
     with pytest.raises(Unknown, match="TV0004") as raised, triumvir.begin() as transaction:
-        transaction._id = "016f5e66-e800-7000-8000-000000000000"  # Drawn in 2020.
+        transaction.id = "016f5e66-e800-7000-8000-000000000000"  # Drawn in 2020.
         transaction.add("keys", operations=[{"put": {"key": "1", "value": "book"}}])
     assert triumvir.abort(raised.value.id) == "expired"
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
 from .. import background
-from ..errors import Conflict, Error, Refused, Unavailable, Unknown
+from ..errors import DENIED, Conflict, Error, Refused, Unavailable, Unknown
 from ..ids import Clock, checked_id, new_id, now_millis
 from ..steps import Steps, Wait, run
 from ..values import document
@@ -41,6 +41,8 @@ BEGIN_PATIENCE = 10.0
 ABORT_PATIENCE = 3.0
 # A replica knows no identity until the adapter has connected to it. Such an answer is used for so many seconds.
 WITHOUT_IDENTITY = 1.0
+# The answer that the database of a local step is no participant is used for so many seconds.
+WITHOUT_PARTICIPANT = 60.0
 # A replica holds back its answer about a turn for at most so many seconds.
 TURN_WAIT_MAX = 20.0
 # After so many more, the work goes on without that answer.
@@ -82,6 +84,8 @@ class Cluster:
         self._id, self._has_warned = "", False
         # The databases that were there at the last question, each with the time until which that answer is used.
         self._databases: dict[str, tuple[Database, float]] = {}
+        # The databases of local steps that were not there, each with the same kind of time.
+        self._absent: dict[str, float] = {}
 
     def draw(self) -> Steps[str]:
         """Draws the id of a new transaction. Without a connection it asks, so that no work begins in vain."""
@@ -137,6 +141,23 @@ class Cluster:
         database = Database(known["kind"], identity.get("query"), identity.get("value"))
         self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY
         return database
+
+    def look_up(self, name: str, *, again: bool = False) -> Steps[Database]:
+        """Is like `check`, but for a local step, whose database needs no adapter. Then the answer has no identity."""
+        if again or time.monotonic() >= self._absent.get(name, -math.inf):
+            try:
+                return (yield from self.check(name, again=again))
+            except Refused as error:
+                if error.code == DENIED:
+                    raise
+                self._databases.pop(name, None)
+                self._absent[name] = time.monotonic() + WITHOUT_PARTICIPANT
+            except Unavailable as error:
+                # A connection that has failed the check must not pass because the adapter is down.
+                if again or not error.participants:
+                    raise
+                self._absent[name] = time.monotonic() + WITHOUT_IDENTITY
+        return Database("")
 
     def offer(self, participant: str) -> Offer | str:
         """The statements that carry a database's vote, or why there are none. An old answer is renewed meanwhile."""

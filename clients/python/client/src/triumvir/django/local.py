@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from typing import Any
 
 from django.conf import settings
@@ -14,6 +14,7 @@ from django.db import connections, transaction
 from ..base import Client
 from ..client import Transaction
 from ..errors import NotPrepared
+from ..ids import NAME
 from ..registered.bare import Bare, driver_for
 from ..registered.block import Block
 from ..registered.driver import Driver
@@ -23,7 +24,7 @@ from ..steps import Steps, raise_first
 from ..transactions.state import State
 from . import hooks
 from .atomic import _thread
-from .autocommit import WRITE, check_not_independent, is_inside
+from .autocommit import check_not_independent, is_inside, watching_participants, writes
 from .engines import enter, keep_session, redirect, wrapping
 from .scope import Scope
 from .settings import client, participants
@@ -41,6 +42,12 @@ def is_alias(owner: Client, name: str) -> bool:
 def name_of(alias: str) -> str:
     """In the form of a participant's name. It appears only in messages."""
     return re.sub("[^a-z0-9]", "-", alias.lower())[:40]
+
+
+def participant_of(alias: str) -> str | None:
+    """Returns the name under which the cluster may know the database of this alias."""
+    name = participants().get(alias)
+    return name if name and NAME.fullmatch(name) else None
 
 
 def connect(held: Held) -> Steps[Driver]:
@@ -67,7 +74,9 @@ class Django(Driver):
         self.kind, self.follows_server = self.bare.kind or self.wrapper.vendor, self.bare.follows_server
 
     def begin(self) -> None:
-        pass
+        # Django's block has begun before the check of the connection, whose snapshot the step must not keep.
+        if isinstance(self.held, LocalHeld):
+            self.connection.rollback()
 
     def execute(self, statement: str) -> Any:
         return self.bare.execute(statement)
@@ -78,7 +87,7 @@ class Django(Driver):
     def handle(self, block: Block) -> Any:
         def shown(execute: Callable[..., Any], sql: Any, params: Any, *more: Any) -> Any:
             text = sql if isinstance(sql, str) else ""
-            check_not_independent(self.held.state, self.alias, text)
+            check_not_independent(self.held.state, self.wrapper, text)
             return block.execute(text, lambda instead: execute(sql if instead is text else instead, params, *more))
 
         def on_commit(func: Callable[[], object], robust: bool = False) -> None:
@@ -142,14 +151,14 @@ class LocalScope(Scope):
                 self.transaction._check_not_local(f"the work at {alias}")
 
 
-@contextmanager
-def refusing_other_writes(step: State, own: object) -> Iterator[None]:
-    """Watches this thread's other connections to the databases that take part."""
+def refusing_other_writes(step: State, own: object) -> AbstractContextManager[None]:
+    """Watches the other connections to the databases that participate."""
 
     def checked(execute: Callable[..., Any], sql: object, *more: Any) -> Any:
-        if isinstance(sql, str) and WRITE.match(sql) and is_inside(step):
+        connection = more[-1]["connection"]
+        if connection is not own and is_inside(step) and writes(connection, sql):
             why = (
-                f"Django would commit this write at {more[-1]['connection'].alias} outside the local step at "
+                f"Django would commit this write at {connection.alias} outside the local step at "
                 f"{step.databases.local}, and again in each retry: give it a step of its own. For work that is "
                 "separate, use `independent()`"
             )
@@ -157,8 +166,4 @@ def refusing_other_writes(step: State, own: object) -> Iterator[None]:
             raise NotPrepared(why)
         return execute(sql, *more)
 
-    with ExitStack() as stack:
-        for alias in participants() if settings.configured else ():
-            if alias in connections and connections[alias] is not own:
-                stack.enter_context(wrapping(connections[alias], checked))
-        yield
+    return watching_participants(checked)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any, TypeVar
 
 from asgiref.sync import iscoroutinefunction
 from django.apps import apps
 from django.conf import settings
+from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.module_loading import import_string
@@ -68,6 +69,22 @@ class AtomicRequestsMiddleware:
         answered(response)
         self._blocks[request].close()
         return response
+
+
+def check_middleware(**_: object) -> list[Any]:
+    """This system check finds a project whose requests Django would commit one database at a time."""
+    aliases = [alias for alias in participants() if connections.settings.get(alias, {}).get("ATOMIC_REQUESTS")]
+    if len(aliases) < 2 or apps.is_installed("triumvir.django"):
+        return []
+    with suppress(IndexError, ImportError, TypeError):
+        if issubclass(import_string(settings.MIDDLEWARE[-1]), AtomicRequestsMiddleware):
+            return []
+    why = f"ATOMIC_REQUESTS commits {' and '.join(aliases)} one after the other, so a request can commit in only one."
+    hint = 'Add "triumvir.django.AtomicRequestsMiddleware" to the end of MIDDLEWARE.'
+    return [checks.Warning(why, hint, id="triumvir.W001")]
+
+
+checks.register(check_middleware)
 
 
 def answered(response: Any) -> Any:

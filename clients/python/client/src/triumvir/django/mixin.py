@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from types import SimpleNamespace
+from contextvars import ContextVar
+from types import MappingProxyType, SimpleNamespace
 from typing import Any
 from weakref import WeakSet
 
 from ..borrowed.subclasses import checking
 from . import demoted
+
+inherited: ContextVar[Mapping[str, Callable[..., Any]]] = ContextVar("triumvir_wrappers", default=MappingProxyType({}))
+"""By alias, a further wrapper for the statements of all threads that have this context."""
 
 
 class Extension:
@@ -26,7 +30,7 @@ class Extension:
         self.lifetime = ExitStack()
 
     def execute(self, execute: Callable[..., Any], *args: Any) -> Any:
-        for wrapper in self.wrappers:
+        for wrapper in filter(None, (*self.wrappers, inherited.get().get(args[-1]["connection"].alias))):
             execute = functools.partial(wrapper, execute)
         return execute(*args)
 

@@ -17,7 +17,7 @@ from django.db.models import Model, signals
 from ..errors import NotPrepared
 from ..registered.independent import has_left
 from ..transactions.state import State
-from .autocommit import WRITE
+from .autocommit import writes
 from .engines import is_ours, usual, wrapping
 from .scope import Scope
 
@@ -101,7 +101,7 @@ def copied(value: Any) -> Any:
 def watched(scope: Scope, was_in_block: bool, execute: Callable[..., Any], sql: object, *more: Any) -> Any:
     """A statement at a database that the block did not cover when it began."""
     connection, state = more[-1]["connection"], scope.transaction._state
-    if isinstance(sql, str) and WRITE.match(sql) and not scope.has(connection) and not has_left(state):
+    if not scope.has(connection) and not has_left(state) and writes(connection, sql):
         note = functools.partial(note_lasting, state, connection.alias)
         if connection.in_atomic_block and not was_in_block:
             usual(connection, "on_commit")(note)

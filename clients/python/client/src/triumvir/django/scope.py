@@ -319,7 +319,7 @@ class Scope:
 
     def _execute(self, execute: Callable[..., Any], *args: Any) -> Any:
         connection = args[-1]["connection"]
-        check_not_independent(self.transaction._state, connection.alias, args[0])
+        check_not_independent(self.transaction._state, connection, args[0])
         is_broken = connection.needs_rollback
         try:
             result = execute(*args)

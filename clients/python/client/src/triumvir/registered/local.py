@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 
 from .. import sql
 from ..causes import has_code
-from ..sql import abandoned
+from ..sql import abandoned, identity
 from ..sql.drivers import is_idle
 from ..sql.mistakes import ALREADY_OPEN
 from ..sql.standby import Standby
@@ -33,6 +33,14 @@ class LocalHeld(Held):
     """Whether the COMMIT has succeeded. The standby server may still lack it."""
     has_savepoint = has_lost_savepoint = False
     """Whether a savepoint is the guard and has yet to be released, and whether it was gone by then."""
+    checked_as: str | None = None
+    """The participant to whose database the connection must lead, if the cluster has one of this name."""
+
+    def verify(self) -> Steps[bool]:
+        if not self.checked_as:
+            return False
+        look_up = self.state.cluster.look_up
+        return (yield from identity.compare(self.checked_as, look_up, self.driver_connection(), self.ask))
 
     def take(self) -> Steps[None]:
         """Takes the connection. In PostgreSQL, it also begins the library's transaction."""
@@ -46,6 +54,9 @@ class LocalHeld(Held):
             self.kind = "postgres" if "PostgreSQL" in str(version) else "mariadb"
         if self.kind not in ("postgres", "mariadb"):
             raise TypeError(f"{self.terms.participant}: this needs PostgreSQL, MariaDB or MySQL, not {self.kind}")
+        if (yield from self.verify()):
+            # The query has begun a transaction, and taken its snapshot.
+            yield from result_of(driver.rollback()) if self.kind == "postgres" else self.ask("ROLLBACK AND NO CHAIN")
         if self.kind == "postgres":
             yield from result_of(driver.begin())
         self.number = yield from abandoned.admit(self.terms.participant, driver.connection, self.ask)

@@ -24,7 +24,7 @@ from .claims import LEASE, LEASE_MAX
 from .description import Overlap, SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
-from .worker import Worker, termination
+from .worker import Worker, termination, watching_django
 
 
 class AsyncStep(AsyncTransaction, Context):
@@ -193,7 +193,8 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
 
         async def work_locally(block: Block) -> None:
             async with block._async_entered() as handle:
-                attempt.returned(await awaited(attempt.call(AsyncStep(client, attempt), handle)))
+                with watching_django(attempt, handle):
+                    attempt.returned(await awaited(attempt.call(AsyncStep(client, attempt), handle)))
 
         async def work() -> None:
             async with client._committing(attempt.transaction):
@@ -202,7 +203,8 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
                 else:
                     await run_async(attempt.take_turn())
                     given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
-                    attempt.returned(await awaited(attempt.call(given)))
+                    with watching_django(attempt):
+                        attempt.returned(await awaited(attempt.call(given)))
                 worker.ask_for_next(slot, attempt)
 
         try:

@@ -38,7 +38,9 @@ def database(client: Client, name: str, is_async: bool) -> Database:
         from ..django import local
 
         if local.is_alias(client, name):
-            return Database(local.name_of(name), name, local.connect, client._sagas, is_async)
+            alias = Database(local.name_of(name), name, local.connect, client._sagas, is_async)
+            alias.participant = local.participant_of(name)
+            return alias
     raise ValueError(f"{name} has a local step, but is not registered: give the client `databases={{{name!r}: …}}`")
 
 

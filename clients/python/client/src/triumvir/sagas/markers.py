@@ -19,6 +19,7 @@ from ..registered.markers import NOT_NULL, Errand, Table
 from ..sql.identity import is_denied
 from ..steps import Steps
 from ..transactions.state import SagaStep, State
+from ..transactions.terms import Terms
 from .attempt import Attempt
 
 TAKEN = "another attempt has written the marker of this step"
@@ -43,8 +44,16 @@ class Database(Table):
     ) -> None:
         super().__init__(name, source, connect, is_async)
         self.requests = requests
+        self.participant: str | None = name
+        """The name under which the cluster may know this database."""
         self.in_doubt: OrderedDict[tuple[str, int], list[Callable[[], object]]] = OrderedDict()
         """The hooks of the attempts whose COMMIT may have succeeded, by the key and the time in their marker."""
+
+    def hold(self, terms: Terms) -> Held:
+        held = super().hold(terms)
+        assert isinstance(held, LocalHeld)
+        held.checked_as = self.participant
+        return held
 
     def set_up(self, attempt: Attempt) -> Steps[str]:
         """Finds or creates the table."""

@@ -8,7 +8,7 @@ import threading
 import traceback
 from collections.abc import Iterator
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Any, overload
 
 from .. import background
@@ -26,7 +26,7 @@ from .claims import LEASE, LEASE_MAX
 from .description import Overlap, SagaDescription, Schedule
 from .keeper import Slot
 from .plan import Decorator, LocalDecorator, Plan
-from .worker import Worker, termination
+from .worker import Worker, termination, watching_django
 
 
 class Step(Transaction, Context):
@@ -259,18 +259,6 @@ def in_background(steps: Steps[None]) -> Future[None]:
             close_django_connections()
 
     return background.submit(perform)
-
-
-def watching_django(attempt: Attempt, handle: object = None) -> AbstractContextManager[None]:
-    if attempt.is_call or "django.db" not in sys.modules:
-        return nullcontext()
-    if attempt.database is not None:
-        from ..django.local import refusing_other_writes
-
-        return refusing_other_writes(attempt.work._state, handle)
-    from ..django.autocommit import refusing_autocommit
-
-    return refusing_autocommit(attempt.state)
 
 
 def close_django_connections() -> None:

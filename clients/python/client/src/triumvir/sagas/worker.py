@@ -6,11 +6,12 @@ import logging
 import math
 import random
 import signal
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from ..base import Client
 from ..cluster.data import LEASE_LEVEL, Document, Duration
@@ -180,3 +181,16 @@ class Termination:
 
 
 termination = Termination()
+
+
+def watching_django(attempt: Attempt, handle: object = None) -> AbstractContextManager[None]:
+    """Refuses the writes that Django would commit outside the attempt."""
+    if attempt.is_call or "django.db" not in sys.modules:
+        return nullcontext()
+    if attempt.database is not None:
+        from ..django.local import refusing_other_writes
+
+        return refusing_other_writes(attempt.work._state, handle)
+    from ..django.autocommit import refusing_autocommit
+
+    return refusing_autocommit(attempt.state)

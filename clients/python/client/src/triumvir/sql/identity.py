@@ -1,6 +1,6 @@
 """Finds out whether a connection leads to the database that the cluster knows under the participant's name.
 
-Work in any other database would stay prepared for ever.
+Work in any other database would stay prepared for ever, and a local step would miss its marker there.
 """
 
 from __future__ import annotations
@@ -35,8 +35,12 @@ def is_denied(error: BaseException) -> bool:
 
 def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
     """Raises `NotPrepared` for another database. Returns whether it has had to ask the connection."""
-    cluster, name = terms.state.cluster, terms.participant
-    database: Database = yield from cluster.check(name)
+    return compare(terms.participant, terms.state.cluster.check, connection, ask)
+
+
+def compare(name: str, look_up: Callable[..., Steps[Database]], connection: Any, ask: Ask) -> Steps[bool]:
+    """Does the work of `verify`. `look_up` asks the cluster about the participant."""
+    database = yield from look_up(name)
     session = session_of(connection)
     if not database.query or (name, database, session) in passed:
         return False
@@ -46,14 +50,14 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
         if not is_denied(error):
             raise
         # The cluster may have been upgraded, and have another query for the next transaction.
-        yield from cluster.check(name, again=True)
+        yield from look_up(name, again=True)
         raise NotPrepared(
             f"{name}: this user may not check that its connection leads to the participant's database. "
             f"Grant the right, or upgrade the cluster: {error}"
         ) from error
     if found != database.identity:
         # The database may have moved.
-        database = yield from cluster.check(name, again=True)
+        database = yield from look_up(name, again=True)
     if database.query and found != database.identity:
         hidden = ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
         in_test = ". In a test, use `triumvir.testing.Fake`, or a cluster on the test databases"

@@ -44,6 +44,13 @@ WRITE = re.compile(
     r"|copy\s+[^(\s].*\bfrom\b",
     re.S,
 )
+# These forms cannot be mistaken for a function of the same name, or for a procedure that only reads.
+CERTAIN_WRITE = re.compile(
+    r"(?:insert|update|delete|replace|merge|truncate|load\s+(?:data|xml))\s"
+    r"|with\b.*?[()]\s*(?:insert\s+into|update|delete\s+from|merge\s+into)\s"
+    r"|copy\s+[^(\s].*\bfrom\b",
+    re.S,
+)
 CHANGING = re.compile(r"(?:insert|update|delete|merge)\s")
 CACHED_LENGTH_MAX = 2000
 
@@ -77,6 +84,11 @@ def text_of(statement: Any, cursor: object) -> str:
 def may_write(text: str, is_mysql: bool) -> bool:
     """It cannot tell what a function does."""
     return any(map(WRITE.match, split(without_quotes(text, is_mysql, unquoted), is_mysql)))
+
+
+def must_write(text: str, is_mysql: bool) -> bool:
+    """Also finds a write after a comment, after another statement, or in a WITH."""
+    return any(map(CERTAIN_WRITE.match, split(without_quotes(text, is_mysql, unquoted), is_mysql)))
 
 
 def classify(text: str, is_mysql: bool) -> Statement:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any
 
 from ..ids import checked_id, checked_name
 from ..values import document
 from . import marks
+from .context import inside
 from .state import State
 
 log = logging.getLogger("triumvir")
@@ -34,11 +36,22 @@ class Branches:
         """The id of the transaction. After a one-phase commit, it has the form `DATABASE/KEY`."""
         return (self._state.one_phase and self._state.one_phase.read_id()) or self._id
 
+    @id.setter
+    def id(self, id: str) -> None:
+        if self._state.one_phase:
+            # A program that knows the id may ask the cluster about it.
+            self._state.one_phase.read_id()
+        self._id = id
+
     @property
     def first_attempt(self) -> str:
         """The id of the first transaction that tried the same work."""
         own = self.id
         return own if self._first_attempt == self._id and self._state.phase != "aborted" else self._first_attempt
+
+    @first_attempt.setter
+    def first_attempt(self, id: str) -> None:
+        self._first_attempt = id
 
     def __repr__(self) -> str:
         # A debugger or a logger must not change how the transaction commits.
@@ -75,6 +88,13 @@ class Branches:
         self._state.check_open()
         self._check_own("on_commit")
         marks.append(self._state, self._state.after.hooks, function)
+
+    def in_context(self) -> AbstractContextManager[None]:
+        """Puts the transaction into the caller's context, for a framework that has begun it in another one.
+
+        In this `with` block, nested calls and stray queries join or are refused, and do not commit by themselves.
+        """
+        return inside(self)
 
     def prepared(self) -> list[str]:
         """The participants where the application has prepared work."""
