@@ -52,15 +52,15 @@ export interface Outbox {
   signal(kind: string, key: SagaKey, name: string, value?: unknown, options?: OutboxSignalOptions): Promise<void>;
 }
 
-/** @hidden As the callback of `map`, it ignores the index and the array. */
-export function outbox(transaction: object, index: number, array: readonly unknown[]): Outbox;
+/** @hidden As the callback of `map` or `Array.from`, it ignores the index and the array. */
+export function outbox(transaction: object, index: number, array?: readonly unknown[]): Outbox;
 /**
  * Returns the outbox in the database of `transaction`. That is a connection of pg or mysql2, a transaction of Prisma,
  * TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, or the handle of a block or a local step. It needs no client.
  */
 export function outbox(transaction: object, options?: OutboxOptions): Outbox;
 export function outbox(transaction: object, options: OutboxOptions | number = {}): Outbox {
-  const notBefore = typeof options === "number" && arguments.length === 3 ? undefined : timeOf(options as OutboxOptions);
+  const notBefore = isIndex(options) ? undefined : timeOf(options as OutboxOptions);
   async function write(at: string, part: string): Promise<void> {
     const size = Buffer.byteLength(part);
     if (size > PART_MAX) throw new Malformed(`a row of the outbox has ${size} bytes, and may have ${PART_MAX}`);
@@ -83,6 +83,11 @@ export function outbox(transaction: object, options: OutboxOptions | number = {}
       await toSaga(kind, key, "signal", signalFields(name, value, options.id, options.start));
     },
   };
+}
+
+/** A time such as `Date.now()` is too large for the index of an array. */
+function isIndex(value: unknown): boolean {
+  return typeof value === "number" && value === value >>> 0;
 }
 
 /** In Unix milliseconds. */

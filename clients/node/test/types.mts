@@ -62,8 +62,9 @@ export async function written(all: [pg.PoolClient, Knex.Transaction, Sql, Entity
   await outbox(all[0]).publish("events", { data: 1 });
   for (const one of all.map(outbox)) await one.start("order", 1);
   await outbox(all[0], { notBefore: new Date() }).start("order", 1);
-  // @ts-expect-error: a number is no option.
-  outbox(all[0], Date.now());
+  for (const one of Array.from(all, outbox)) await one.start("order", 1);
+  // @ts-expect-error: a date is no option.
+  outbox(all[0], new Date());
 }
 
 export async function count(triumvir: Triumvir, pool: pg.Pool, fake: Fake): Promise<number> {

@@ -24,6 +24,8 @@ export interface StepLimits {
   isCall: boolean;
   /** The one database of a local step. */
   database?: string;
+  /** Whether a participant of that name, if there is one, says where the connections must lead. */
+  checksDatabase?: boolean;
 }
 
 /** What the attempts have saved of one object. */

@@ -28,6 +28,8 @@ export class BranchGate implements Gate {
   hasWritten = false;
   /** Whether a statement may have changed the role or the access mode. */
   hasSet = false;
+  /** How many streams the application has begun to read, and neither finished nor closed. */
+  openStreams = 0;
   /** Whether there were queries whose end the gate does not see. */
   private hasStreams = false;
   lost?: Error;
@@ -104,8 +106,8 @@ export class BranchGate implements Gate {
     });
   }
 
-  check(sql?: string): void {
-    const passage = { at: ++this.clock, task: this.currentTask() };
+  check(sql?: string, connection?: object): void {
+    const passage = { at: ++this.clock, task: this.currentTask(), connection };
     this.refuseLate(passage);
     this.savepoints.cover(passage);
     if (this.ending) this.note(mistakes.LATE);
@@ -114,6 +116,13 @@ export class BranchGate implements Gate {
     this.isUsed = this.hasStreams = true;
     this.hasSet ||= this.branch.parse(sql).some(maySet);
     this.branch.noteRead();
+  }
+
+  /** As `check`. Returns a function that takes the stream's error, and returns the one for the application. */
+  follow(connection?: object): (error: unknown) => unknown {
+    this.check(undefined, connection);
+    const at = this.clock;
+    return (error) => this.observe(error, undefined, at);
   }
 
   /** Whether `sql` begins or ends a transaction. */
@@ -172,7 +181,7 @@ export class BranchGate implements Gate {
     if (!this.isBusy) await setImmediate();
     this.blocks--;
     this.close();
-    if (this.isBusy) this.note(mistakes.UNFINISHED);
+    if (this.isBusy || this.openStreams) this.note(mistakes.UNFINISHED);
     else if (this.hasStreams && !(await briefly(this.branch.ask("SELECT 1").catch(String)))) {
       this.note(mistakes.UNFINISHED);
     }

@@ -6,6 +6,7 @@ import type { Branch, Entry } from "./branch";
 import type { Driver, Gate, Session } from "./driver";
 import { checkKind } from "./identity";
 import { Mysql } from "./mysql";
+import { namesakeOf } from "./namesakes";
 import { Postgres } from "./postgres";
 import type { Source } from "./source";
 
@@ -14,8 +15,9 @@ export async function branchFor(entry: Entry, source: Source, described?: Databa
   const { state, participant } = entry;
   const { cluster } = state;
   const { driver } = source;
-  const database: Database = cluster.standIn || source.enclose || state.step?.database
-    ? { kind: (source.kind ??= driver.kind ?? (await askKind(driver))) }
+  const isReal = !cluster.standIn && !source.enclose;
+  const database = !isReal || state.step?.database
+    ? await withoutParticipant(entry, source, isReal)
     : (described ?? cluster.known(participant) ?? (await cluster.check(participant, state.signal)));
   checkKind(participant, database, driver.kind);
   const usual = database.kind === "postgres" ? Postgres : Mysql;
@@ -23,6 +25,13 @@ export async function branchFor(entry: Entry, source: Source, described?: Databa
 }
 
 /** The fake does not know the participants, and the database of a local step need not be one. */
+async function withoutParticipant({ state, participant }: Entry, source: Source, isReal: boolean): Promise<Database> {
+  const kind = (source.kind ??= source.driver.kind ?? (await askKind(source.driver)));
+  const namesake = isReal && state.step?.checksDatabase ? await namesakeOf(state.cluster, participant) : undefined;
+  if (namesake) checkKind(participant, namesake, kind);
+  return namesake ?? { kind };
+}
+
 async function askKind(driver: Driver): Promise<string> {
   let version: unknown;
   const ask = async (session: Session) => {

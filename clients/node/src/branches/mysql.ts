@@ -44,8 +44,7 @@ export class Mysql extends Branch {
   async begin(): Promise<void> {
     if (this.entry.lock) throw new TypeError("`lock` is for PostgreSQL: an XA transaction cannot lock tables");
     const { session } = this;
-    // A local step has one database, which sees its deadlocks, and prepares nothing.
-    if (!this.entry.state.step?.database) await this.setUpSession();
+    if (!this.entry.state.step?.database || dueIdentity(this)) await this.setUpSession();
     // XA START needs a session without a transaction.
     if (session.isInTransaction) await this.ask("ROLLBACK AND NO CHAIN");
     this.isolation = this.entry.isolation ?? session.isolation ?? this.isolation;
@@ -201,8 +200,11 @@ export class Mysql extends Branch {
     // In MySQL without autocommit, reading the identity begins a transaction. So it gets one that the package can end.
     const isApart = identity && !database.isMariadb && !session.isInTransaction;
     if (isApart) await this.start();
-    await this.setUp(identity);
-    this.hasTimeout = true;
+    // A local step needs no lock timeout, because its one database sees its deadlocks.
+    if (!this.entry.state.step?.database) {
+      await this.setUp(identity);
+      this.hasTimeout = true;
+    } else if (identity) await checkIdentity(this, identity);
     if (isApart) await this.stop();
   }
 

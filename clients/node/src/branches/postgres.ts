@@ -130,6 +130,7 @@ export class Postgres extends Branch {
 
   /** The guard takes the snapshot. So a branch that begins with LOCK or SET begins again, and gets its guard later. */
   before(statements: Scanned[]): string[] | undefined {
+    if (this.hasLeftTransaction()) return void this.gate.note(this.noteLostGuard());
     const due: string[] = [];
     const [{ verb }] = statements;
     const isEarly = verb === "isolate" || (verb !== "other" && this.keepsSnapshot());
@@ -193,7 +194,16 @@ export class Postgres extends Branch {
   protected explain(_error: unknown, code?: string): string | undefined {
     if (!this.hasBegun) return code === "25P02" || code === "25001" ? ALREADY_OPEN : undefined;
     if (code !== "34000") return code === "25P02" ? FAILED : undefined;
-    // The guard is gone.
+    return this.noteLostGuard();
+  }
+
+  /** Recent versions of pg tell that a statement past the gate has ended the transaction. */
+  private hasLeftTransaction(): boolean {
+    return Object(this.taken ?? this.session.connection).getTransactionStatus?.() === "I";
+  }
+
+  /** Returns the mistake. Without the fence, other statements past the gate may have committed. */
+  private noteLostGuard(): string {
     if (!this.unfence.length) this.entry.state.leak = `${this.entry.participant}: ${ROLLED_BACK}`;
     return ROLLED_BACK;
   }

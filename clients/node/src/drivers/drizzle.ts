@@ -8,6 +8,7 @@ import { single, survive } from "./lenders";
 import { Level } from "./levels";
 import { isGuarded, postgresJs } from "./postgres-js";
 import { guardedLender, shapeOf } from "./shapes";
+import { followed } from "./streams";
 
 const UNKNOWN = "\0";
 
@@ -68,7 +69,7 @@ function handleOf(tx: Native, level: Level): unknown {
   };
   const sender: Sender = {
     run: (mayWrite, send) => level.run(mayWrite, undefined, send),
-    iterate: (mayWrite, open) => (level.use(mayWrite), level.gate.check(), open()),
+    iterate: (mayWrite, open) => (level.use(mayWrite), level.gate.check(), followed(level.gate, open)),
   };
   return observed(tx, sender, true, own);
 }

@@ -1,8 +1,10 @@
 // Kysely. The handle is another Kysely, whose dialect sends all statements through the gate to one connection.
 
 import { EVICT, type Gate, type Library, type Native, oneByOne } from "../branches/driver";
+import type { BranchGate } from "../branches/gate";
 import { refuseStray } from "../branches/scopes";
 import { IS_HANDLE } from "./native";
+import { followed } from "./streams";
 
 const IS_GUARD = Symbol.for("triumvir.guard");
 const GUARD = {
@@ -12,6 +14,9 @@ const GUARD = {
 };
 // It marks a handle, and the copies that the application makes of it.
 const HANDLE = { [IS_HANDLE]: true, transformQuery: ({ node }: Native) => node, transformResult: GUARD.transformResult };
+
+// Of the two servers, only PostgreSQL has this.
+const isPostgres = (executor: Native): boolean => executor.adapter.supportsTransactionalDdl;
 
 /** As `CompiledQuery.raw`. */
 export function raw(sql: string): object {
@@ -38,17 +43,16 @@ export const kysely: Library = {
     if (!executor?.provideConnection || !executor.compileQuery || !executor.adapter || !executor.plugins) {
       throw new TypeError("this version of Kysely is not supported: the package needs its `getExecutor`");
     }
-    // Of the two servers, only PostgreSQL has this.
-    const isPostgres = executor.adapter.supportsTransactionalDdl;
     return {
-      kind: isPostgres ? "postgres" : "mariadb",
+      kind: isPostgres(executor) ? "postgres" : "mariadb",
       withSession: (work, gate) =>
         db.connection().execute(async (single: Native) => {
           const connection = await single.getExecutor().provideConnection(async (one: Native) => one);
           const own = { [EVICT]: () => evict(single, connection) };
           const rowsOf = async (sql: string) => (await connection.executeQuery(raw(sql))).rows;
           const handle = handleOf(db, executor, connection, gate);
-          return work({ ...own, handle, query: oneByOne(rowsOf, isPostgres), connection, showsStatements: true });
+          const query = oneByOne(rowsOf, isPostgres(executor));
+          return work({ ...own, handle, query, connection, showsStatements: true });
         }),
     };
   },
@@ -74,7 +78,10 @@ function handleOf(db: Native, executor: Native, connection: Native, gate: Gate):
           connection: lent,
           values: query.parameters,
         }),
-      streamQuery: (...args: unknown[]) => (gate.check(), connection.streamQuery(...args)),
+      streamQuery(...args: unknown[]): unknown {
+        const open = () => connection.streamQuery(...args);
+        return isPostgres(executor) ? (gate.check(), open()) : followed(gate as BranchGate, open, lent);
+      },
     };
     return lent;
   };

@@ -1,7 +1,7 @@
 // Guards the connections that the application has taken from a pool for itself. A library may keep one in its own
 // context, and send the writes of a distributed transaction to it.
 
-import type { Native } from "../branches/driver";
+import type { Method, Native } from "../branches/driver";
 import { earlierWrite, opening } from "../branches/scopes";
 import { bound } from "../common/context";
 import { shared } from "../common/shared";
@@ -26,8 +26,25 @@ function guard(connection: Native, name: string, wire: Wire): void {
   connection[name] = function (...args: Native[]) {
     if (!isTaken.get(connection) || owners.has(connection)) return method.apply(this, args);
     const [given] = args;
-    const refusal = earlierWrite(given?.text ?? given?.sql ?? given?.cursor?.text ?? given);
+    const sql = given?.text ?? given?.sql ?? given?.cursor?.text ?? given;
+    const refusal = earlierWrite(sql);
     if (refusal) return wire.fail(args, refusal);
-    return method.call(this, ...args.map((one) => (typeof one === "function" ? bound(one) : one)));
+    const own = (callback: Method) => bound(name === "prepare" ? withGuardedStatement(callback, sql, wire) : callback);
+    return method.call(this, ...args.map((one) => (typeof one === "function" ? own(one) : one)));
+  };
+}
+
+/** Wraps the callback of mysql2's `prepare`, because its statement runs past the methods of the connection. */
+function withGuardedStatement(callback: Method, sql: unknown, wire: Wire): Method {
+  return (error, statement) => {
+    // The connection hands out the same statement again.
+    if (statement && !Object.hasOwn(statement, "execute")) {
+      const execute = statement.execute.bind(statement);
+      statement.execute = (...args: unknown[]) => {
+        const refusal = earlierWrite(sql);
+        return refusal ? wire.fail(args, refusal) : execute(...args);
+      };
+    }
+    return callback(error, statement);
   };
 }

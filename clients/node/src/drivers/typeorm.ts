@@ -1,7 +1,7 @@
 // TypeORM. The branch has a query runner of its own, whose statements pass the gate.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { Library, Native } from "../branches/driver";
+import type { Library, Method, Native } from "../branches/driver";
 import type { BranchGate } from "../branches/gate";
 import { opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
 import { deferred, ignore } from "../common/waiting";
@@ -58,10 +58,12 @@ export const typeorm: Library = {
           const isRead = rest[1] === true && /^SELECT /.test(sql);
           return levelNow().run(!isRead, sql, (replacement = sql) => query(replacement, ...rest), { values: rest[0] });
         };
-        runner.stream = async (sql: string, ...rest: unknown[]) => {
+        runner.stream = async (sql: string, values: unknown, onEnd: unknown, onError?: Method) => {
           levelNow().use(!/^SELECT /.test(sql));
-          gate.check();
-          return stream(sql, ...rest);
+          const fail = root.gate.follow();
+          // PostgreSQL fails the transaction by itself.
+          const onFailure = wire === pg ? onError : (error: unknown) => (fail(error), onError?.(error));
+          return stream(sql, values, onEnd, onFailure);
         };
         runner.release = async () => {};
         const manager = withSavepoints(source, runner, runner.manager, levelNow);

@@ -21,6 +21,7 @@ export class Job implements StepHooks {
   readonly millis: number;
   readonly isCall: boolean;
   readonly database?: string;
+  readonly checksDatabase = true;
   readonly heartbeats = new Heartbeats(this);
   /** Why the cluster has refused the commit request as malformed. */
   malformed?: string;

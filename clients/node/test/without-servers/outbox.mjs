@@ -35,6 +35,7 @@ describe("the outbox", () => {
       assert.throws(() => outbox({}, options), /notBefore/);
     }
     assert.equal([{}, {}].map(outbox).length, 2);
+    assert.equal(Array.from(new Set([{}, {}]), outbox).length, 2);
   });
 
   test("of a mock starts and signals a fake saga when its transaction commits", async (test) => {
