@@ -2,11 +2,14 @@ package dev.triumvir.spring;
 
 import dev.triumvir.spring.internal.pools.DataSourcePools;
 import dev.triumvir.spring.internal.pools.Drivers;
+import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.spring.internal.support.SetupException;
 import dev.triumvir.xa.Triumvir;
+import dev.triumvir.xa.internal.support.Proxies;
 import io.agroal.api.AgroalDataSource;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -17,7 +20,9 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import javax.sql.XADataSource;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
  * Data sources that come and go while the application runs, such as one for each tenant. The starter provides this
@@ -122,7 +127,8 @@ public final class TriumvirDataSources {
 
     /**
      * A data source that takes each connection from the one whose name the supplier returns at that time. Spring's
-     * templates keep their first connection for a whole transaction, so do not change the name inside one.
+     * templates keep their first connection for a whole transaction, so do not change the name inside one. While the
+     * supplier returns another name, that connection refuses new statements, and the transaction rolls back.
      */
     public DataSource router(Supplier<String> currentName) {
         return new Router(Objects.requireNonNull(currentName, "currentName"));
@@ -156,7 +162,37 @@ public final class TriumvirDataSources {
         @Override
         public Connection getConnection() throws SQLException {
             String name = determineCurrentLookupKey();
-            return find(name).orElseThrow(() -> new SQLException(unknown(name), "08001")).getConnection();
+            Connection connection =
+                    find(name).orElseThrow(() -> new SQLException(unknown(name), "08001")).getConnection();
+            return TransactionSynchronizationManager.isSynchronizationActive() ? onlyFor(name, connection) : connection;
+        }
+
+        /** Spring may bind the connection to the thread, and then uses it without asking the router again. */
+        private Connection onlyFor(String name, Connection connection) {
+            return (Connection) Proxies.like(connection, (self, method, arguments) -> {
+                if (Statement.class.isAssignableFrom(method.getReturnType()) && isBound(self)) {
+                    refuseOtherThan(name);
+                }
+                return Proxies.forward(connection, method, arguments);
+            });
+        }
+
+        private boolean isBound(Object connection) {
+            return TransactionSynchronizationManager.getResource(this) instanceof ConnectionHolder holder
+                    && holder.getConnectionHandle() != null
+                    && connection.equals(holder.getConnectionHandle().getConnection());
+        }
+
+        private void refuseOtherThan(String name) throws SQLException {
+            String current = determineCurrentLookupKey();
+            if (current != null && !current.equals(name)) {
+                Narayana.doom();
+                throw new SQLException(
+                        "A statement for " + current + " would run at " + name + ", whose connection Spring keeps"
+                                + " until the transaction ends. Change the name outside the transaction, or take the"
+                                + " second data source from TriumvirDataSources.find.",
+                        "25000");
+            }
         }
 
         @Override

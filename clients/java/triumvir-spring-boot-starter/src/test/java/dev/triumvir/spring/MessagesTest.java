@@ -24,6 +24,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.stream.Stream;
 import org.apache.activemq.ActiveMQXAConnectionFactory;
+import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Nested;
@@ -86,6 +87,31 @@ class MessagesTest {
                 });
             });
             assertThat(Servers.artemis().drain("outside")).hasSize(2);
+        }
+
+        @Test
+        void aSessionThatIsOlderThanTheTransactionIsRefused() throws Exception {
+            ConnectionFactory factory = super.jms.getConnectionFactory();
+            try (var connection = factory.createConnection();
+                    var session = connection.createSession();
+                    var context = factory.createContext()) {
+                var queue = session.createQueue("older");
+                var producer = session.createProducer(queue);
+                context.createProducer().send(queue, "outside");
+                List<ThrowingCallable> mistakes = List.of(
+                        () -> producer.send(session.createTextMessage("inside")),
+                        () -> session.createConsumer(queue).receiveNoWait(),
+                        () -> context.createProducer().setPriority(5).send(queue, "inside"));
+                for (ThrowingCallable mistake : mistakes) {
+                    assertThatThrownBy(() -> super.shop.transactions.required(
+                                    () -> assertThatThrownBy(mistake).hasMessageContaining("opened before")))
+                            .isInstanceOf(UnexpectedRollbackException.class);
+                }
+                try (var unused = factory.createContext()) {
+                    super.shop.transactions.required(() -> unused.createProducer().send(queue, "enlisted"));
+                }
+            }
+            assertThat(Servers.artemis().drain("older")).containsExactly("outside", "enlisted");
         }
     }
 

@@ -37,6 +37,7 @@ import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.jms.core.JmsTemplate;
+import org.springframework.transaction.UnexpectedRollbackException;
 
 /** The pools: several in one bean, those that come and go, their settings, and their end. */
 class PoolsTest {
@@ -139,6 +140,47 @@ class PoolsTest {
                 assertThatThrownBy(acme::getConnection).hasMessageContaining("closed");
                 assertThatThrownBy(() -> shop.place(order)).hasStackTraceContaining("with the name acme");
             }
+        }
+    }
+
+    @Test
+    void aTemplateDoesNotWriteToTheFormerTenant() throws SQLException {
+        try (Shop shop = Shop.builder().unset("spring.datasource").with(Tenants.class).start()) {
+            TriumvirDataSources tenants = shop.context.getBean(TriumvirDataSources.class);
+            AtomicReference<String> current = shop.context.getBean(Tenants.class).current;
+            for (String name : List.of("acme", "globex")) {
+                tenants.add(name, Servers.orders().url("orders"), Servers.orders().user(), null);
+            }
+            Runnable change = () -> {
+                current.set("acme");
+                shop.place(number);
+                current.set("globex");
+                assertThatThrownBy(() -> shop.orders.execute("select 1")).hasMessageContainingAll("acme", "globex");
+            };
+
+            assertThatThrownBy(() -> shop.transactions.required(change))
+                    .isInstanceOf(UnexpectedRollbackException.class);
+            assertThat(having(number)).isEmpty();
+
+            shop.transactions.required(() -> {
+                current.set("acme");
+                shop.orders.execute("select 1");
+                current.set(null);
+                shop.place(number);
+                current.set("globex");
+                shop.transactions.requiresNew(() -> shop.orders.execute("select 1"));
+            });
+            assertThat(having(number)).hasSize(2);
+        }
+    }
+
+    @Test
+    void aStatementThatIsOlderThanTheTransactionIsRefused() throws SQLException {
+        try (Shop shop = Shop.builder().start();
+                Connection connection = shop.stock.getDataSource().getConnection();
+                var statement = connection.prepareStatement("insert into stock values (" + number + ")")) {
+            shop.transactions.required(() -> assertThatThrownBy(statement::execute).isInstanceOf(SQLException.class));
+            assertThat(having(number)).isEmpty();
         }
     }
 

@@ -92,6 +92,14 @@ class Orders {
             case "suspended-own" -> QuarkusTransaction.suspendingExisting().call(() -> insert(own, row));
             case "earlier-loose" -> insert(earlier(named("loose")), row);
             case "earlier-own" -> insert(earlier(own), row);
+            case "earlier-statement" -> {
+                try (Connection connection = earlier(named("plain"));
+                        PreparedStatement statement = QuarkusTransaction.suspendingExisting()
+                                .call(() -> connection.prepareStatement("insert into attempts values (?)"))) {
+                    statement.setString(1, row);
+                    statement.execute();
+                }
+            }
             case "caught-loose" -> {
                 try {
                     insert(named("loose"), row);

@@ -31,6 +31,7 @@ class ExtensionTest {
             for (String action : List.of("loose", "own", "earlier-loose", "earlier-own", "tenant-other", "jms")) {
                 assertThat(pod.get("/order/f/stock," + action)).as(action).contains(REFUSED);
             }
+            assertThat(pod.get("/order/f/stock,earlier-statement")).contains("older than the transaction", REFUSED);
             assertThat(pod.get("/order/f/stock,caught-loose")).contains("RollbackException", REFUSED);
             // The pool replaces its only connection.
             assertThat(pod.get("/order/g/stock,disconnect")).contains("RollbackException");

@@ -40,17 +40,22 @@ final class Narayana {
         return Logless.enlist(manager(), resource);
     }
 
+    /** Whether the thread has no transaction, or one that is committed. */
+    static boolean isOutside() {
+        int status = REGISTRY.getTransactionStatus();
+        return status == Status.STATUS_NO_TRANSACTION || status == Status.STATUS_COMMITTED;
+    }
+
     /** Throws if the thread has a transaction that is not committed. Its commit fails, also if the error is caught. */
     static void refuseInTransaction(String resource) throws SQLException {
-        int status = REGISTRY.getTransactionStatus();
-        if (status == Status.STATUS_NO_TRANSACTION || status == Status.STATUS_COMMITTED) {
+        if (isOutside()) {
             return;
         }
         var refusal = new SQLException(
                 resource + " cannot participate in the transaction, which therefore rolls back. Work that a rollback"
                         + " need not undo belongs in @Transactional(NOT_SUPPORTED). All other work needs XA.",
                 "25000");
-        if (status == Status.STATUS_ACTIVE) {
+        if (REGISTRY.getTransactionStatus() == Status.STATUS_ACTIVE) {
             REGISTRY.registerInterposedSynchronization(new Veto(refusal));
         }
         throw refusal;

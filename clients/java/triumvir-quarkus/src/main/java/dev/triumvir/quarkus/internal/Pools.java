@@ -111,7 +111,7 @@ public final class Pools {
 
         @Override
         public XAConnection getXAConnection() throws SQLException {
-            return source.getXAConnection();
+            return OlderStatements.watch(source.getXAConnection());
         }
     }
 }

@@ -1,7 +1,6 @@
 package dev.triumvir.spring.internal.guard;
 
 import dev.triumvir.spring.internal.support.Narayana;
-import jakarta.transaction.Status;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
 
 /** What all guards share. A guard is a proxy around an object without XA, which refuses writes in a transaction. */
@@ -13,24 +12,12 @@ public final class Guard {
 
     /** Whether this thread works in a transaction, also in one that its timeout has rolled back. */
     public static boolean isInTransaction() {
-        return switch (Narayana.registry().getTransactionStatus()) {
-            case Status.STATUS_ACTIVE, Status.STATUS_MARKED_ROLLBACK -> true;
-            // The callbacks after a rollback see the same status.
-            case Status.STATUS_ROLLING_BACK, Status.STATUS_ROLLEDBACK -> !isAfterCompletion();
-            default -> false;
-        };
-    }
-
-    private static boolean isAfterCompletion() {
-        return StackWalker.getInstance()
-                .walk(frames -> frames.anyMatch(frame -> frame.getMethodName().equals("afterCompletion")));
+        return Narayana.isInTransaction();
     }
 
     /** The transaction rolls back, also if the application catches this error. */
     static RuntimeException refusal(Object source) {
-        if (Narayana.isActive()) {
-            Narayana.registry().setRollbackOnly();
-        }
+        Narayana.doom();
         return new InvalidDataAccessApiUsageException("A " + source.getClass().getName() + " without XA may only read "
                 + "inside a distributed transaction, whose rollback would not cover its work. Use one that the starter "
                 + "has made. If it is meant to commit on its own, list its bean, or the bean that holds it, in "

@@ -90,7 +90,10 @@ public final class JmsPool extends JmsPoolXAConnectionFactory implements Resourc
         InvocationHandler handler = (self, method, arguments) -> {
             try {
                 Object result = Proxies.forward(connection, method, arguments);
-                return result instanceof JmsPoolSession session && session.isIgnoreClose() ? enlisted(session) : result;
+                if (result instanceof JmsPoolSession session) {
+                    return session.isIgnoreClose() ? enlisted(session) : OlderSessions.guard(session);
+                }
+                return result;
             } catch (JMSException e) {
                 throw method.getName().endsWith("Session") ? explained(e) : e;
             }
@@ -102,7 +105,7 @@ public final class JmsPool extends JmsPoolXAConnectionFactory implements Resourc
     @Override
     public JMSContext createContext(String user, String password, int sessionMode) {
         try {
-            return timeout.oneAtATime(() -> super.createContext(user, password, sessionMode));
+            return OlderSessions.watch(timeout.oneAtATime(() -> super.createContext(user, password, sessionMode)));
         } catch (JMSException e) {
             throw new JMSRuntimeException(e.getMessage(), e.getErrorCode(), e);
         }

@@ -44,6 +44,28 @@ public final class Narayana {
         return status == Status.STATUS_ACTIVE || status == Status.STATUS_MARKED_ROLLBACK;
     }
 
+    /** Whether this thread works in a transaction, also in one that its timeout has rolled back. */
+    public static boolean isInTransaction() {
+        return switch (registry().getTransactionStatus()) {
+            case Status.STATUS_ACTIVE, Status.STATUS_MARKED_ROLLBACK -> true;
+            // The callbacks after a rollback see the same status.
+            case Status.STATUS_ROLLING_BACK, Status.STATUS_ROLLEDBACK -> !isAfterCompletion();
+            default -> false;
+        };
+    }
+
+    private static boolean isAfterCompletion() {
+        return StackWalker.getInstance()
+                .walk(frames -> frames.anyMatch(frame -> frame.getMethodName().equals("afterCompletion")));
+    }
+
+    /** From now on, this thread's transaction can only roll back. Without one, it does nothing. */
+    public static void doom() {
+        if (isActive()) {
+            registry().setRollbackOnly();
+        }
+    }
+
     /** What is left of the timeout of this thread's transaction. Zero means that none is known. */
     public static long remainingMillis() {
         TransactionImple transaction = TransactionImple.getTransaction();

@@ -33,14 +33,14 @@ final class PostgresLink extends SqlLink {
 
     private final PostgresStandby standby;
     /** As the server was when this connection began. Recovery may still be looking at the former primary. */
-    private final boolean hadStandby;
+    private final PostgresStandby.Durability atStart;
 
     private final boolean keepsWarnings;
 
     PostgresLink(XAConnection xa, Connection handle, PostgresStandby standby) throws SQLException {
         super(xa, handle);
         this.standby = standby;
-        hadStandby = standby.look(handle);
+        atStart = standby.look(handle);
         int[] version = Pattern.compile("\\d{1,9}")
                 .matcher(handle.getMetaData().getDriverVersion())
                 .results()
@@ -50,12 +50,17 @@ final class PostgresLink extends SqlLink {
     }
 
     private boolean hasStandby() {
-        return hadStandby || standby.isConfigured();
+        return atStart.hasStandby() || standby.latest().hasStandby();
+    }
+
+    /** A session keeps the setting that its role had at the login, but follows a reload of the server's. */
+    private boolean waitsForDisk() {
+        return atStart.waitsForDisk() && standby.latest().waitsForDisk();
     }
 
     @Override
     public Receipt receipt(boolean isOnePhase) throws SQLException {
-        if (hasStandby()) {
+        if (hasStandby() || (isOnePhase && !waitsForDisk())) {
             try (Statement statement = handle.createStatement()) {
                 if (isOnePhase) {
                     statement.execute(PostgresStandby.WAIT_AND_WARN);
@@ -111,6 +116,14 @@ final class PostgresLink extends SqlLink {
     public Optional<String> inspect() throws SQLException {
         standby.look(handle);
         return ServerSettings.ofPostgres(handle);
+    }
+
+    @Override
+    public Optional<String> caution() {
+        return standby.latest().hasFsync()
+                ? Optional.empty()
+                : Optional.of("runs with fsync = off, so a crash of its machine can lose prepared branches and commits."
+                        + " Turn that setting on");
     }
 
     /**

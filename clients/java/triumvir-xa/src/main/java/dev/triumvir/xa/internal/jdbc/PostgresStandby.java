@@ -11,9 +11,11 @@ import java.time.Duration;
 
 /** PostgreSQL replicates in order. So a standby that acknowledges a new write has all that was visible before. */
 final class PostgresStandby {
-    private static final String IS_CONFIGURED =
-            "SELECT current_setting('synchronous_standby_names') <> '' AND NOT pg_catalog.pg_is_in_recovery()";
-    /** The open transaction's commit waits for the standby, and warns if that wait is cancelled. */
+    private static final String DURABILITY = """
+            SELECT current_setting('synchronous_standby_names') <> '' AND NOT pg_catalog.pg_is_in_recovery(),
+                current_setting('synchronous_commit') <> 'off', current_setting('fsync') = 'on'
+            """;
+    /** The open transaction's commit waits for the disk and the standby, and warns if that wait is cancelled. */
     static final String WAIT_AND_WARN = """
             SET LOCAL client_min_messages = warning;
             SELECT set_config('synchronous_commit', 'on', true)
@@ -26,23 +28,27 @@ final class PostgresStandby {
 
     private static final String WARNING = "01000";
 
-    final Absence absence = new Absence();
-    private volatile boolean isConfigured;
+    /** The settings that decide whether the commits of a session survive a crash or a failover. */
+    record Durability(boolean hasStandby, boolean waitsForDisk, boolean hasFsync) {}
 
-    /** Whether the server had a synchronous standby at the last {@link #look}. */
-    boolean isConfigured() {
-        return isConfigured;
+    final Absence absence = new Absence();
+    private volatile Durability latest = new Durability(false, true, true);
+
+    /** What the last {@link #look} has found, on any connection. */
+    Durability latest() {
+        return latest;
     }
 
-    boolean look(Connection connection) throws SQLException {
-        boolean found = AutoCommit.run(connection, alone -> {
+    Durability look(Connection connection) throws SQLException {
+        Durability found = AutoCommit.run(connection, alone -> {
             try (Statement statement = alone.createStatement();
-                    ResultSet row = statement.executeQuery(IS_CONFIGURED)) {
-                return row.next() && row.getBoolean(1);
+                    ResultSet row = statement.executeQuery(DURABILITY)) {
+                row.next();
+                return new Durability(row.getBoolean(1), row.getBoolean(2), row.getBoolean(3));
             }
         });
-        isConfigured = found;
-        absence.note(!found);
+        latest = found;
+        absence.note(!found.hasStandby());
         return found;
     }
 
@@ -53,7 +59,8 @@ final class PostgresStandby {
     }
 
     boolean catchesUp(Connection connection, Duration limit) throws SQLException {
-        return !look(connection) || AutoCommit.run(connection, alone -> acknowledges(alone, ANY_WRITE, limit));
+        return !look(connection).hasStandby()
+                || AutoCommit.run(connection, alone -> acknowledges(alone, ANY_WRITE, limit));
     }
 
     /** Commits the statements on a connection in autocommit mode, and returns whether the standby has them. */

@@ -8,6 +8,7 @@ import java.util.Optional;
 public final class Fitness {
     private final String resource;
     private volatile Optional<String> problem = Optional.empty();
+    private volatile Optional<String> caution = Optional.empty();
     private volatile boolean isNeeded;
     private volatile Optional<String> gap = Optional.empty();
 
@@ -21,6 +22,11 @@ public final class Fitness {
             Log.warn("transactions that need two phases at " + resource + " will roll back, because " + found.get());
         }
         problem = found;
+        Optional<String> risk = link.caution();
+        if (risk.isPresent() && !risk.equals(caution)) {
+            Log.warn(resource + " " + risk.get());
+        }
+        caution = risk;
     }
 
     /** Why a branch must not be prepared there. */

@@ -51,6 +51,11 @@ public interface Link {
         return Optional.empty();
     }
 
+    /** A risk that the last {@link #inspect} has found, and that forbids nothing. It follows the resource's name. */
+    default Optional<String> caution() {
+        return Optional.empty();
+    }
+
     /** Starts a branch. That of a local step is never prepared, so it can do without XA. */
     default void start(BranchId branch, int flags, boolean isLocal) throws XAException {
         driver().start(branch, flags);
