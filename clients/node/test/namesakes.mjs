@@ -2,8 +2,11 @@
 
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
+import { createPool } from "mysql2/promise";
 import { guarded, LIBRARIES } from "./libraries.mjs";
-import { assertRows, behindGateway, described, ending, nextNumber, workersStopped, working } from "./shop.mjs";
+import {
+  assertRows, behindGateway, described, ending, insert, isMysql, nextNumber, query, settings, workersStopped, working,
+} from "./shop.mjs";
 
 const ONCE = { timeout: 300_000, pause: 300_000 };
 
@@ -33,6 +36,38 @@ describe("a local step checks its database", () => {
       await assertRows(n, [n], []);
     });
   }
+
+  test("only a local step needs no right on triumvir_branch", { skip: !isMysql }, async (test) => {
+    const creating = await sagaAt(test, Object.values(LIBRARIES)[0], "orders");
+    assert.equal(await ending(creating.start(1, nextNumber())), "done");
+    for (const rights of ["insert on t", "select, insert, delete on triumvir_step"]) {
+      await query("orders", `grant ${rights} to narrow`);
+      test.after(() => query("orders", `revoke ${rights} from narrow`));
+    }
+    // The steps and the transaction get the same connection.
+    const pool = createPool({ ...settings("orders", "narrow"), connectionLimit: 1 });
+    opened.push(() => pool.end());
+    async function stepAt(name, change = (_, forward) => forward()) {
+      const [n, client] = [nextNumber(), await behindGateway(test, change, { databases: { [name]: pool } })];
+      const write = async (_, db) => void (await db.query(insert(n)));
+      const saga = client.saga(`namesake-${n}`).local("write", name, write, ONCE);
+      working(test, saga);
+      const { error, state } = await described(await saga.start(1), (saga) => saga.error || saga.state === "done");
+      await assertRows(n, error ? [] : [n], []);
+      return { client, outcome: error ?? state };
+    }
+    async function ofEarlierCluster(_, forward) {
+      const [status, document] = await forward();
+      for (const one of document.participants ?? []) delete one.identity?.hidden;
+      return [status, document];
+    }
+    const { client, outcome } = await stepAt("orders");
+    assert.equal(outcome, "done");
+    const work = (transaction) => transaction.at("orders", () => assert.fail("the connection has passed"));
+    await assert.rejects(client.transact(work), /the server hides the table/);
+    assert.match((await stepAt("stock")).outcome, /leads to another database/);
+    assert.equal((await stepAt("orders", ofEarlierCluster)).outcome, "done");
+  });
 
   for (const name of ["orders", "keys", "nobody"]) {
     test(`the steps at ${name} share their questions to the cluster`, async (test) => {

@@ -14,7 +14,8 @@ from sagas import LONG, create_tables, insertion, written_locally
 from servers import IS_MYSQL
 
 import triumvir.django
-from triumvir import AsyncTriumvir, Conflict, Triumvir
+from triumvir import AsyncTriumvir, Conflict, NotPrepared, Triumvir
+from triumvir.cluster.exchange import Cluster
 
 needs_django = pytest.mark.skipif(not stacks.HAS_DJANGO, reason="Django has no driver for this server")
 WRITES = ["/* a comment */ {}", "with a as ({} returning 1) select from a", "select 1; {}"][: 1 if IS_MYSQL else None]
@@ -32,9 +33,7 @@ def ready(triumvir_cluster, monkeypatch):
 
 
 def declare(name, database, replicas=None):
-    order = Triumvir(replicas, databases={name: lambda: servers.connect(database)}).saga(uuid.uuid4().hex)
-    order.local(name, name="a", timeout=LONG, pause=LONG)(lambda step, own: write(own, insertion(step, "a")))
-    return order
+    return inserting(Triumvir(replicas, databases={name: lambda: servers.connect(database)}), name)
 
 
 def write(connection, statement):
@@ -58,6 +57,54 @@ def test_a_local_step_refuses_another_database():
     before = count("orders")
     assert "leads to another database" in (first_error(declare("stock", "orders")) or "")
     assert count("orders") == before
+
+
+@pytest.fixture
+def narrow():
+    """Connects as a user from whom the server hides the table triumvir_branch in `stock`."""
+    if not IS_MYSQL:
+        pytest.skip("PostgreSQL hides nothing")
+    assert first_error(declare("stock", "stock")) is None
+    grants = ["insert on steps", "select, insert, delete on triumvir_step"]
+    for grant in grants:
+        servers.query("stock", f"grant {grant} to narrow")
+    yield lambda: servers.connect("stock", "narrow")
+    for grant in grants:
+        servers.query("stock", f"revoke {grant} from narrow")
+
+
+def inserting(client, name="stock"):
+    order = client.saga(uuid.uuid4().hex)
+    order.local(name, name="a", timeout=LONG, pause=LONG)(lambda step, own: write(own, insertion(step, "a")))
+    return order
+
+
+def test_only_a_local_step_needs_no_right_on_the_table_of_branches(narrow):
+    def work(transaction):
+        with transaction.at("stock", connection):
+            pytest.fail("the connection has passed")
+
+    before, connection = count("stock"), narrow()
+    # The step and the transaction get the same session.
+    close, connection.close = connection.close, lambda: None
+    assert first_error(inserting(Triumvir(databases={"stock": lambda: connection}))) is None
+    assert count("stock") == before + 1
+    with pytest.raises(NotPrepared, match="the server hides the table"):
+        Triumvir().transact(work)
+    close()
+    assert "another database" in (first_error(inserting(Triumvir(databases={"orders": narrow}), "orders")) or "")
+
+
+def test_a_local_step_is_not_checked_if_the_cluster_does_not_say_what_is_hidden(narrow, monkeypatch):
+    def of_earlier_cluster(cluster, participants):
+        answer = yield from usual(cluster, participants)
+        for participant in answer.get("participants", []):
+            del participant["identity"]["hidden"]
+        return answer
+
+    usual = Cluster._begin
+    monkeypatch.setattr(Cluster, "_begin", of_earlier_cluster)
+    assert first_error(inserting(Triumvir(databases={"stock": narrow}))) is None
 
 
 @pytest.mark.parametrize("name", ["stock", "keys", "no-participant"])

@@ -5,6 +5,7 @@ import type { Identity } from "../cluster/protocol";
 import { lacksBranchTable } from "../cluster/released";
 import { causes, serverCode } from "../common/errors";
 import type { Branch } from "./branch";
+import { lacksHidden } from "./namesakes";
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
 const DENIED =
@@ -13,7 +14,16 @@ const DENIED =
 /** By connection: the participants and identities with which it has passed. */
 const checked = new WeakMap<object, Set<string>>();
 
-const keyOf = ({ entry, database }: Branch) => `${entry.participant} ${database.identity?.value}`;
+const isLocal = ({ entry }: Branch) => Boolean(entry.state.step?.database);
+
+/** The check of a local step is weaker, so it does not count for a transaction. */
+const keyOf = (branch: Branch) => `${isLocal(branch)} ${branch.entry.participant} ${branch.database.identity?.value}`;
+
+function passes(branch: Branch, found: string): boolean {
+  const { database } = branch;
+  if (found === database.identity?.value) return true;
+  return isLocal(branch) && (lacksHidden(database) || found === database.identity?.hidden);
+}
 
 /** The identity to check on the branch's connection, unless that is done or the cluster names none. */
 export function dueIdentity(branch: Branch): Identity | undefined {
@@ -56,14 +66,14 @@ async function askAgain({ database, entry: { participant, state } }: Branch): Pr
 export async function compareIdentity(branch: Branch, found: string): Promise<void> {
   const { entry, database } = branch;
   const { participant } = entry;
-  if (found !== database.identity?.value) {
+  if (!passes(branch, found)) {
     // The database may have moved.
     await askAgain(branch);
-    if (database.identity && found !== database.identity.value) {
+    if (database.identity && !passes(branch, found)) {
       throw branch.error(
         `the connection for ${participant} leads to another database than the cluster's ${participant}: ` +
           `it reaches ${found || "one without an identity"}, and the cluster ${database.identity.value}. Check its URL` +
-          (lacksBranchTable(found) ? HIDDEN : ""),
+          (lacksBranchTable(found) && !isLocal(branch) ? HIDDEN : ""),
       );
     }
   }

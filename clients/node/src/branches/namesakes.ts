@@ -8,6 +8,11 @@ import { Refused } from "../common/errors";
 /** For so many milliseconds, an answer is used: the usual one, and that about a participant without an identity. */
 const [KNOWN_FOR, UNSURE_FOR] = [30_000, 1000];
 
+/** The user of a local step needs no right on triumvir_branch, and an earlier cluster does not say what it then sees. */
+export function lacksHidden({ kind, identity }: Database): boolean {
+  return kind === "mariadb" && !identity?.hidden;
+}
+
 class Namesake {
   private database?: Database;
   private hasAnswer = false;
@@ -30,7 +35,7 @@ class Namesake {
     let millis = KNOWN_FOR;
     try {
       const database = await outside(() => this.cluster.check(this.name));
-      if (database.identity) this.database = database;
+      if (database.identity) this.database = lacksHidden(database) ? undefined : database;
       else millis = UNSURE_FOR;
     } catch (error) {
       // The last identity stays in use while the participant is down, or the cluster is silent or denies the question.

@@ -64,6 +64,8 @@ class Database:
     query: str | None = None
     identity: str | None = None
     """What the query returns in this database, and in no other."""
+    hidden: str | None = None
+    """What it returns there for a user from whom MariaDB or MySQL hides the table triumvir_branch."""
 
 
 class Cluster:
@@ -138,7 +140,7 @@ class Cluster:
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
         self.known.add(participant)
         identity = known.get("identity") or {}
-        database = Database(known["kind"], identity.get("query"), identity.get("value"))
+        database = Database(known["kind"], identity.get("query"), identity.get("value"), identity.get("hidden"))
         self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY
         return database
 

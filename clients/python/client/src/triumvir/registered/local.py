@@ -39,8 +39,8 @@ class LocalHeld(Held):
     def verify(self) -> Steps[bool]:
         if not self.checked_as:
             return False
-        look_up = self.state.cluster.look_up
-        return (yield from identity.compare(self.checked_as, look_up, self.driver_connection(), self.ask))
+        look_up, connection = self.state.cluster.look_up, self.driver_connection()
+        return (yield from identity.compare(self.checked_as, look_up, connection, self.ask, is_local=True))
 
     def take(self) -> Steps[None]:
         """Takes the connection. In PostgreSQL, it also begins the library's transaction."""

@@ -19,7 +19,7 @@ Ask = Callable[[str], Steps[Any]]
 # The errors that say that a privilege is missing.
 DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
 
-# The sessions that have passed, with their participants.
+# The sessions that have passed, with their participants, and whether that was the weaker check of a local step.
 passed: set[tuple[object, ...]] = set()
 PASSED_MAX = 10_000
 
@@ -38,11 +38,25 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
     return compare(terms.participant, terms.state.cluster.check, connection, ask)
 
 
-def compare(name: str, look_up: Callable[..., Steps[Database]], connection: Any, ask: Ask) -> Steps[bool]:
+def accepted(database: Database, is_local: bool) -> tuple[str | None, ...]:
+    """Returns the results of the query that pass, or none if there is no check.
+
+    The user of a local step needs no right on triumvir_branch, and an earlier cluster does not say what it then sees.
+    """
+    if not database.query:
+        return ()
+    if is_local and database.kind == "mariadb":
+        return (database.identity, database.hidden) if database.hidden else ()
+    return (database.identity,)
+
+
+def compare(
+    name: str, look_up: Callable[..., Steps[Database]], connection: Any, ask: Ask, *, is_local: bool = False
+) -> Steps[bool]:
     """Does the work of `verify`. `look_up` asks the cluster about the participant."""
     database = yield from look_up(name)
     session = session_of(connection)
-    if not database.query or (name, database, session) in passed:
+    if not database.query or not accepted(database, is_local) or (name, database, session, is_local) in passed:
         return False
     try:
         found = yield from ask(database.query)
@@ -55,20 +69,20 @@ def compare(name: str, look_up: Callable[..., Steps[Database]], connection: Any,
             f"{name}: this user may not check that its connection leads to the participant's database. "
             f"Grant the right, or upgrade the cluster: {error}"
         ) from error
-    if found != database.identity:
+    if found not in accepted(database, is_local):
         # The database may have moved.
         database = yield from look_up(name, again=True)
-    if database.query and found != database.identity:
+    if (results := accepted(database, is_local)) and found not in results:
         hidden = ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
         in_test = ". In a test, use `triumvir.testing.Fake`, or a cluster on the test databases"
         raise NotPrepared(
             f"the connection for {name} leads to another database than the cluster's {name}: it reaches "
             f"{found or 'no database'}, and the cluster {database.identity}. Check its URL"
-            + (hidden if "no table triumvir_branch" in (found or "") else "")
+            + (hidden if not is_local and "no table triumvir_branch" in (found or "") else "")
             + (in_test if "test_" in (found or "") else "")
         )
     if len(passed) >= PASSED_MAX:
         passed.clear()
     if session:
-        passed.add((name, database, session))
+        passed.add((name, database, session, is_local))
     return True
