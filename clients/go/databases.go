@@ -122,6 +122,8 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 			return mistakef("%s: Once must come before all other work in its database", b.Participant)
 		case shared != nil:
 			return nil
+		case branch.Reported(ctx) != nil:
+			return branch.Reported(ctx) // No savepoint in this database can take it back.
 		case d == nil:
 			return cmp.Or(checkName(b.Participant), mistakef("%s is not in Config.Databases", b.Participant))
 		}
@@ -134,9 +136,9 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		if err := t.shareOnce(b); err != nil {
 			return err
 		}
-		shared = branch.Share(&b.Branch, func(ctx context.Context) (branch.Session, error) {
+		shared = branch.Share(&b.Branch, t.namesake.Checked(func(ctx context.Context) (branch.Session, error) {
 			return t.needs.Acquire(ctx, b.Participant, sourceOf(d))
-		})
+		}))
 		shared.Conflict = func(text string) error { return conflictf("%s", text) }
 		t.branches[b.Participant], isNew = shared, true
 		return nil

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 
+	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/sqlwatch"
 )
 
@@ -52,7 +53,7 @@ func (g guarded) Connect(ctx context.Context) (driver.Conn, error) {
 // [ErrNotPrepared], and the transaction fails.
 func CheckOutside(ctx context.Context) error {
 	if isOutside(ctx) {
-		return nil
+		return branch.Reported(ctx) // A report needs no connection here.
 	}
 	return innermost(ctx).change("a call of a pool", func() error {
 		return mistakef("a pool is used inside the transaction, and would commit by itself. So would a Tx that was " +

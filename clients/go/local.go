@@ -22,6 +22,7 @@ const (
 // A store is the table of markers in one database.
 type store struct {
 	branch.Markers
+	namesake   *branch.Namesake
 	swept      atomic.Pointer[time.Time]
 	isSweeping atomic.Bool
 }
@@ -31,10 +32,21 @@ func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
 	stores := map[string]*store{}
 	for _, step := range steps {
 		if d := s.client.drivers[step.database]; d != nil && s.client.fake == nil && !ledger.IsOuter(d) {
-			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: sourceOf(d).Acquire}}
+			namesake := s.client.namesake(step.database)
+			take := namesake.Checked(sourceOf(d).Acquire)
+			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: take}, namesake: namesake}
 		}
 	}
 	return stores
+}
+
+// namesake returns nil for a test server. A new replica takes three seconds to say that it lacks a participant, and
+// each test would wait for that.
+func (c *Client) namesake(database string) *branch.Namesake {
+	if c.testLedger != nil {
+		return nil
+	}
+	return &branch.Namesake{Name: database, Link: c.link}
 }
 
 // decideLocal is [Transaction.decide] for a local step. Its transaction ends as committed only if its own commit is durable.
@@ -83,6 +95,7 @@ func (r *stepRun) report(ctx context.Context, marker *branch.Marker) error {
 // marker.
 func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, err error) {
 	t, local := r.t, r.Local
+	t.namesake = store.namesake
 	if t.localDatabase, err = store.Open(ctx, r.MarkerSQL); err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
 )
@@ -39,7 +40,8 @@ type Execer interface {
 // An Outbox inserts rows into the table triumvir_outbox, which the cluster delivers if their transaction commits. It
 // needs no [Client], and is safe for concurrent use. Its zero value is for PostgreSQL.
 //
-// Its methods write nothing, and return [ErrRefused], for a row that no cluster would deliver.
+// Its methods write nothing, and return [ErrRefused], for a row that no cluster would deliver. Inside a [Transaction],
+// each of their errors counts as a failed statement.
 type Outbox struct {
 	// MySQL says that the database is MariaDB or MySQL.
 	MySQL bool
@@ -70,7 +72,8 @@ func (timedExecer) ExecContext(context.Context, string, ...any) (sql.Result, err
 }
 
 // Publish writes one row with 1 to 1,000 messages, and at most 2 MiB, for the broker with this participant's name.
-func (o Outbox) Publish(ctx context.Context, tx Execer, participant string, messages ...Message) error {
+func (o Outbox) Publish(ctx context.Context, tx Execer, participant string, messages ...Message) (err error) {
+	defer reportTo(ctx, tx, &err)
 	if !namePattern.MatchString(participant) {
 		return refusedf("the name of a broker has 1 to 40 lowercase letters, digits and hyphens: %.80q", participant)
 	}
@@ -88,7 +91,8 @@ func (o Outbox) Publish(ctx context.Context, tx Execer, participant string, mess
 }
 
 // Start writes a row that starts a saga, as [Saga.Start] does.
-func (o Outbox) Start(ctx context.Context, tx Execer, kind, key string, input any) error {
+func (o Outbox) Start(ctx context.Context, tx Execer, kind, key string, input any) (err error) {
+	defer reportTo(ctx, tx, &err)
 	encoded, err := encodeData("the input", input, dataMax)
 	if err = cmp.Or(checkSaga(kind, key), err); err != nil {
 		return err
@@ -102,7 +106,8 @@ func (o Outbox) Signal(ctx context.Context, tx Execer, kind, key, name string, v
 }
 
 // Send writes a row that signals a saga, as [SagaHandle.Send] does. The saga takes the row once, also without an ID.
-func (o Outbox) Send(ctx context.Context, tx Execer, kind, key string, signal Signal) error {
+func (o Outbox) Send(ctx context.Context, tx Execer, kind, key string, signal Signal) (err error) {
+	defer reportTo(ctx, tx, &err)
 	encoded, err := signal.encode()
 	if err != nil {
 		return err
@@ -111,12 +116,23 @@ func (o Outbox) Send(ctx context.Context, tx Execer, kind, key string, signal Si
 }
 
 // SignalOrStart writes a row that does what [Saga.SignalOrStart] does.
-func (o Outbox) SignalOrStart(ctx context.Context, tx Execer, kind, key string, signal Signal, input any) error {
+func (o Outbox) SignalOrStart(ctx context.Context, tx Execer, kind, key string, signal Signal, input any) (err error) {
+	defer reportTo(ctx, tx, &err)
 	encoded, err := signal.encodeWithStart(input)
 	if err != nil {
 		return err
 	}
 	return o.insertSignal(ctx, tx, kind, key, encoded)
+}
+
+// reportTo keeps a transaction from committing without its row, if the application ignores the error.
+func reportTo(ctx context.Context, tx Execer, err *error) {
+	if timed, isTimed := tx.(timedExecer); isTimed {
+		tx = timed.tx
+	}
+	if *err != nil && !isOutside(ctx) {
+		branch.Report(ctx, *err, func(ctx context.Context, statement string) { _, _ = tx.ExecContext(ctx, statement) })
+	}
 }
 
 func (o Outbox) insertSignal(ctx context.Context, tx Execer, kind, key string, signal fields) error {

@@ -62,7 +62,7 @@ func (c *Client) abort(
 // database returns what the cluster has said about a database. It refuses other participants, and those that are down.
 func (c *Client) database(ctx context.Context, participant string) (*branch.Database, error) {
 	if kept, ok := c.databases.Load(participant); ok {
-		if known := kept.(described); known.Identity != nil || time.Since(known.at) < withoutIdentity {
+		if known := kept.(described); known.Identity != nil || time.Since(known.at) < branch.WithoutIdentity {
 			return known.Database, nil
 		}
 	}
@@ -71,9 +71,6 @@ func (c *Client) database(ctx context.Context, participant string) (*branch.Data
 	}
 	return describer{c}.Describe(ctx, participant)
 }
-
-// A replica knows no identity until the adapter has connected to it. Such an answer is used for so long.
-const withoutIdentity = time.Second
 
 type described struct {
 	*branch.Database

@@ -40,6 +40,7 @@ type Transaction struct {
 	attempt          *stepRun         // if it is one at a step of a saga
 	localAt          string           // the database, if that step is local
 	localDatabase    *branch.Database // what is known about it, if the step has a marker
+	namesake         *branch.Namesake // which checks the connections of that step
 	isCall           bool             // whether that step is a call
 	isPrompt         bool             // whether its branches tell the cluster that the commit request follows at once
 	mayBeAlone       bool             // whether it has begun without the cluster, and so may commit in one phase

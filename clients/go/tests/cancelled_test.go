@@ -123,7 +123,7 @@ func (p *primary) blind(t *testing.T, below driver.Conn) {
 	db := triumvir.Wrap(sql.OpenDB(disguised{connector, below}))
 	t.Cleanup(func() { db.Close() })
 	stop := p.cancelWaits(t)
-	own := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": db}}))
+	own := withoutIdentities(t, triumvir.Config{Databases: map[string]any{"orders": db}})
 	ctx, order := workingWith(t, own, local(returning(nil, nil)))
 	saga := must(order.Start(ctx, "1", nil))
 	staysUnconfirmed(t, saga, "Use pgx or lib/pq")
@@ -142,7 +142,7 @@ func eachWarned(t *testing.T, test func(*testing.T, libraries.Library)) {
 
 func (p *primary) localSteps(t *testing.T) {
 	_, config := ordersWith(t, libraries.All[0], p.owner)
-	ctx, order := workingWith(t, must(triumvir.New(config)), local(returning(nil, nil)))
+	ctx, order := workingWith(t, withoutIdentities(t, config), local(returning(nil, nil)))
 	reaches(t, must(order.Start(ctx, "creates the table", nil)), "done")
 	must(p.Exec("grant select, insert, delete on triumvir_step to narrow"))
 	must(p.Exec("grant select, insert on t to narrow"))
@@ -150,7 +150,7 @@ func (p *primary) localSteps(t *testing.T) {
 		for end, result := range map[string]error{"done": nil, "undone": triumvir.Refuse("no")} {
 			stop, r := p.cancelWaits(t), newRow()
 			orders, config := ordersWith(t, library, p.narrow)
-			ctx, order := workingWith(t, must(triumvir.New(config)), local(func(ctx Context, _ *Attempt) (any, error) {
+			ctx, order := workingWith(t, withoutIdentities(t, config), local(func(ctx Context, _ *Attempt) (any, error) {
 				return nil, cmp.Or(orders.Write(ctx, r.n()), result)
 			}))
 			saga := must(order.Start(ctx, "1", nil))
@@ -162,8 +162,8 @@ func (p *primary) localSteps(t *testing.T) {
 	})
 }
 
-// client takes this server for the participant orders. Its transactions prepare nothing.
-func (p *primary) client(t *testing.T, config triumvir.Config) *triumvir.Client {
+// withoutIdentities returns a client that takes any server for the participant orders. It must prepare nothing.
+func withoutIdentities(t *testing.T, config triumvir.Config) *triumvir.Client {
 	return throughGateway(t, config, func(p passage) (int, string) {
 		status, body := p.forward()
 		return status, strings.ReplaceAll(body, `"identity"`, `"hidden"`)
@@ -173,7 +173,7 @@ func (p *primary) client(t *testing.T, config triumvir.Config) *triumvir.Client 
 func (p *primary) once(t *testing.T) {
 	once := triumvir.Once("packer", "1")
 	inBlock := func(t *testing.T, s *stack, dsn string) func() error {
-		own, pool := p.client(t, triumvir.Config{}), s.open(dsn)
+		own, pool := withoutIdentities(t, triumvir.Config{}), s.open(dsn)
 		t.Cleanup(pool.stop)
 		return func() error {
 			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error { return pool.at(ctx, txn, "orders", outOfStock, once) })
@@ -200,7 +200,7 @@ func (p *primary) once(t *testing.T) {
 	}
 	eachWarned(t, func(t *testing.T, library libraries.Library) {
 		_, config := ordersWith(t, library, p.narrow)
-		own := p.client(t, config)
+		own := withoutIdentities(t, config)
 		confirms(t, func() error {
 			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error {
 				return txn.In(ctx, "orders", func(Context) error { return errOutOfStock }, once)

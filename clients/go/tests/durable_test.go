@@ -191,10 +191,13 @@ func TestMarkersWithABinaryLogOfStatements(t *testing.T) {
 		t.Skip("this belongs to the run with MariaDB")
 	}
 	p := startPrimary(t)
-	_, config := ordersWith(t, libraries.All[0], p.owner+"?binlog_format=STATEMENT")
+	own, config := ordersWith(t, libraries.All[0], p.owner+"?binlog_format=STATEMENT")
+	config.Databases = map[string]any{"private": own.Registered} // The cluster's orders is another database.
 	run := func(t *testing.T, kind string, result error) string {
 		order := losingOneReport(t, config).Saga(kind)
-		work(t, order, triumvir.Plan{Steps: steps(local(returning(nil, result)))})
+		step := local(returning(nil, result))
+		step.Database = "private"
+		work(t, order, triumvir.Plan{Steps: steps(step)})
 		return must(must(order.Start(t.Context(), "1", nil)).Wait(limited(t)))
 	}
 	equal(t, run(t, newKind(), nil), "done")

@@ -48,7 +48,7 @@ func startGalera(t *testing.T) (*sql.DB, string) {
 func TestLocalStepsOnGalera(t *testing.T) {
 	auditor, dsn := startGalera(t)
 	orders, config := ordersWith(t, libraries.All[0], dsn)
-	own := must(triumvir.New(config))
+	own := withoutIdentities(t, config)
 	commit := func(ctx Context) error { return orders.Exec(ctx, "create table if not exists late (n int)") }
 	// A change of the schema aborts all transactions that use the table, as a write on another node does.
 	conflict := func(a *Attempt) {

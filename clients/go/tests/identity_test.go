@@ -3,8 +3,10 @@ package tests
 import (
 	"database/sql"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/libraries"
@@ -46,4 +48,71 @@ func TestTheIdentityIsCheckedWithoutTheRightToTheServersIdentifier(t *testing.T)
 			r.isIn(t, "orders")
 		})
 	}
+}
+
+// placing returns a local step that writes the row, and is retried until the test ends.
+func placing(orders libraries.Database, r row) triumvir.Local {
+	step := local(func(ctx Context, _ *Attempt) (any, error) { return nil, orders.Write(ctx, r.n()) })
+	step.Retry.PauseMax = 50 * time.Millisecond
+	return step
+}
+
+func firstFailure(t *testing.T, saga *triumvir.SagaHandle) string {
+	var now triumvir.SagaDescription
+	until(t, "an attempt has ended", func() bool { now = must(saga.Describe(t.Context())); return now.Failures > 0 || now.State == "done" })
+	return now.Error
+}
+
+func TestALocalStepRefusesAnotherDatabase(t *testing.T) {
+	eachDriver(t, func(t *testing.T, s *shop) {
+		r := newRow()
+		wrong, config := ordersWith(t, s.library, dsn("stock"))
+		ctx, order := workingWith(t, must(triumvir.New(config)), placing(wrong, r))
+		contains(t, firstFailure(t, must(order.Start(ctx, "1", nil))), "another database")
+		r.isNowhere(t)
+	})
+}
+
+func TestALocalStepChecksEachConnectionButAsksOnce(t *testing.T) {
+	c := &recorder{Connector: connectorTo("orders")}
+	pool, r := sql.OpenDB(c), newRow()
+	db := triumvir.Wrap(pool)
+	t.Cleanup(func() { db.Close() })
+	var questions atomic.Int32
+	own := throughGateway(t, triumvir.Config{Databases: map[string]any{"orders": db}}, func(p passage) (int, string) {
+		if p.call == "transactions" {
+			questions.Add(1)
+		}
+		return p.forward()
+	})
+	step := local(func(ctx Context, a *Attempt) (any, error) {
+		if a.SagaKey() != "moved" {
+			return nil, errorOf(db.ExecContext(ctx, "select 1"))
+		}
+		return nil, errorOf(db.ExecContext(ctx, r.insert()))
+	})
+	step.Retry = triumvir.Retry{Pause: time.Hour}
+	ctx, order := workingWith(t, own, step)
+	for _, key := range []string{"1", "2", "3"} {
+		reaches(t, must(order.Start(ctx, key, nil)), "done")
+	}
+	equal(t, questions.Load(), 1)
+	until(t, "the sweep has ended", func() bool { return pool.Stats().InUse == 0 })
+	pool.SetMaxIdleConns(0)
+	c.Connector = connectorTo("stock")
+	contains(t, firstFailure(t, must(order.Start(ctx, "moved", nil))), "another database")
+	r.isNowhere(t)
+}
+
+func TestALocalStepGoesOnWhileItsParticipantIsDown(t *testing.T) {
+	s, r := plainShop(t), newRow()
+	own := throughGateway(t, s.config(), func(p passage) (int, string) {
+		if p.call == "transactions" && strings.Contains(string(p.body), "orders") {
+			return 503, `{"code": "TV0057", "retry": "same-request", "applied": "not-applied", "title": "orders is down"}`
+		}
+		return p.forward()
+	})
+	ctx, order := workingWith(t, own, placing(s.orders, r))
+	equal(t, firstFailure(t, must(order.Start(ctx, "1", nil))), "")
+	r.isIn(t, "orders")
 }

@@ -26,9 +26,10 @@ func markersOf(saga string) (count int) {
 
 func TestLocalStepsWithEachLibrary(t *testing.T) {
 	eachShop(t, func(t *testing.T, s *shop) {
-		// The cluster does not know this name.
+		// The cluster does not know this name, and is asked about it only once.
+		var questions atomic.Int32
 		own := throughGateway(t, triumvir.Config{Databases: map[string]any{"private": s.orders.Registered}}, func(p passage) (int, string) {
-			equal(t, p.call == "transactions", false)
+			equal(t, p.call == "transactions" && questions.Add(1) > 1, false)
 			return p.forward()
 		})
 		kept, undone, inner, refused := newRow(), newRow(), newRow(), newRow()

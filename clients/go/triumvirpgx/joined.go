@@ -48,8 +48,9 @@ func (j *joined) Exec(ctx context.Context, sql string, args ...any) (pgconn.Comm
 }
 
 func (j *joined) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	store := j.storeFor(ctx)
 	rows, err := run(ctx, j, sql, func(ctx context.Context, conn *pgx.Conn) (*pgxconn.Rows, error) {
-		return j.store(conn.Query(ctx, sql, args...))
+		return store(conn.Query(ctx, sql, args...))
 	}, args...)
 	return cmp.Or(rows, &pgxconn.Rows{Failure: err}), err
 }
@@ -67,7 +68,7 @@ func (j *joined) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResul
 		plain.Queue(query.SQL, query.Arguments...)
 		texts = append(append(texts, query.SQL...), "\n;"...)
 	}
-	stored := &pgxconn.Batch{Queries: batch.QueuedQueries}
+	store, stored := j.storeFor(ctx), &pgxconn.Batch{Queries: batch.QueuedQueries}
 	if batch.Len() == 1 && sqltext.Read(pgxconn.FirstOf(batch), sqltext.Postgres).Verb != sqltext.Other {
 		texts = append(texts, "SELECT"...) // Then a lone BEGIN is refused as in any other batch.
 	}
@@ -75,7 +76,7 @@ func (j *joined) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResul
 		results := conn.SendBatch(ctx, &plain)
 		defer results.Close()
 		for range plain.Len() {
-			rows, err := j.store(results.Query())
+			rows, err := store(results.Query())
 			if err != nil {
 				return nil, err
 			}
@@ -137,9 +138,12 @@ func asPgx(err error) error {
 	return err
 }
 
-func (j *joined) store(rows pgx.Rows, err error) (*pgxconn.Rows, error) {
-	if err != nil {
-		return nil, err
+// storeFor returns the function that keeps the results of a call with ctx.
+func (j *joined) storeFor(ctx context.Context) func(pgx.Rows, error) (*pgxconn.Rows, error) {
+	return func(rows pgx.Rows, err error) (*pgxconn.Rows, error) {
+		if err != nil {
+			return nil, err
+		}
+		return pgxconn.Store(ctx, j.handle, rows)
 	}
-	return pgxconn.Store(j.handle, rows)
 }

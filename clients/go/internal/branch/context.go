@@ -39,3 +39,20 @@ func strandOf(ctx context.Context) *Strand {
 	strand, _ := ctx.Value(strandKey{}).(*Strand)
 	return strand
 }
+
+type reportKey struct{}
+
+// Report makes err count as the failure of a statement, although the driver has not seen it. send must pass its
+// statement on the way that the failed one has taken, because only that way leads to the right savepoint. A registered
+// database does not run the statement.
+func Report(ctx context.Context, err error, send func(ctx context.Context, statement string)) {
+	ctx, cancel := context.WithTimeout(context.WithValue(context.WithoutCancel(ctx), reportKey{}, err), CleanUp)
+	defer cancel()
+	send(ctx, "SELECT 1")
+}
+
+// Reported returns the error for which [Report] has made ctx, or nil.
+func Reported(ctx context.Context) error {
+	err, _ := ctx.Value(reportKey{}).(error)
+	return err
+}

@@ -104,7 +104,7 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, args []a
 		if err := cmp.Or(s.touch(from), s.checkSettings(from)); err != nil {
 			return err
 		}
-		if s.failure = ctx.Err(); s.failure != nil {
+		if s.failure = cmp.Or(Reported(ctx), ctx.Err()); s.failure != nil {
 			return s.failure // The driver might close the connection for that.
 		}
 		if err := s.lead(ctx, facts, s.points); err != nil {

@@ -20,6 +20,8 @@ const (
 	answerTimeout = 15 * time.Second
 	// A claim waits for a second, and no other replica is asked meanwhile.
 	claimTimeout = 5 * time.Second
+	// The code of a name that is no participant.
+	CodeUnknownParticipant = "TV0006"
 	// The code of a participant that is down.
 	CodeDown = "TV0057"
 	// The code of a request that a replica does not understand.

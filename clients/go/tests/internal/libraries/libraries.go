@@ -27,6 +27,7 @@ import (
 	"gorm.io/gorm/logger"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/triumvirgorm"
 	"triumvir.dev/triumvir/triumvirpgx"
 )
 
@@ -226,7 +227,8 @@ func ofEnt(db dialect.ExecQuerier) (h Handle) {
 func withGORM(prepares bool) func(*sql.DB) Handle {
 	return func(db *sql.DB) Handle {
 		dialector := Either(gormpostgres.New(gormpostgres.Config{Conn: db}), gormmysql.New(gormmysql.Config{Conn: db}))
-		return ofGORM(must(gorm.Open(dialector, &gorm.Config{Logger: logger.Discard, PrepareStmt: prepares})))
+		opened := must(gorm.Open(dialector, &gorm.Config{Logger: logger.Discard, PrepareStmt: prepares}))
+		return ofGORM(must(opened, opened.Use(triumvirgorm.Plugin{})))
 	}
 }
 

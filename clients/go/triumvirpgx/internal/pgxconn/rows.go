@@ -2,6 +2,7 @@ package pgxconn
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/internal/branch"
 )
 
 // Rows are rows in memory, or only an error.
@@ -17,6 +19,7 @@ type Rows struct {
 	pgx.Rows // nil, for the methods of later versions
 
 	handle  *triumvir.Handle
+	ctx     context.Context // of the query
 	fields  []pgconn.FieldDescription
 	current [][]byte
 	rest    [][][]byte
@@ -24,10 +27,10 @@ type Rows struct {
 	Failure error
 }
 
-// Store reads all rows, and closes them.
-func Store(handle *triumvir.Handle, rows pgx.Rows) (*Rows, error) {
+// Store reads all rows, and closes them. ctx is the context that the application has given to the query.
+func Store(ctx context.Context, handle *triumvir.Handle, rows pgx.Rows) (*Rows, error) {
 	defer rows.Close()
-	stored := &Rows{handle: handle, fields: slices.Clone(rows.FieldDescriptions())}
+	stored := &Rows{handle: handle, ctx: ctx, fields: slices.Clone(rows.FieldDescriptions())}
 	for rows.Next() {
 		row := slices.Clone(rows.RawValues())
 		for i := range row {
@@ -60,8 +63,7 @@ func (s *Rows) Next() bool {
 func (s *Rows) Scan(into ...any) error {
 	if len(into) == 1 {
 		if scanner, ok := into[0].(pgx.RowScanner); ok {
-			s.Failure = cmp.Or(s.Failure, scanner.ScanRow(s))
-			return s.Failure
+			return s.fail(scanner.ScanRow(s))
 		}
 	}
 	return s.decode(func(types *pgtype.Map) error { return pgx.ScanRow(types, s.fields, s.current, into...) })
@@ -90,8 +92,19 @@ func (s *Rows) decode(f func(*pgtype.Map) error) error {
 	if s.Failure == nil && s.current == nil {
 		return errors.New("triumvirpgx: there is no current row")
 	}
-	if s.Failure == nil {
-		s.Failure = s.handle.Use(func(conn triumvir.Conn) error { return f(conn.(Session).Pgx.TypeMap()) })
+	if s.Failure != nil {
+		return s.Failure
+	}
+	return s.fail(s.handle.Use(func(conn triumvir.Conn) error { return f(conn.(Session).Pgx.TypeMap()) }))
+}
+
+// fail keeps the first error. A row that cannot be decoded counts as a failure of its query.
+func (s *Rows) fail(err error) error {
+	if s.Failure == nil && err != nil {
+		s.Failure = err
+		branch.Report(s.ctx, err, func(ctx context.Context, statement string) {
+			_ = s.handle.Run(ctx, statement, func(context.Context, triumvir.Conn) error { return err })
+		})
 	}
 	return s.Failure
 }
