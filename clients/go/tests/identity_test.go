@@ -73,6 +73,44 @@ func TestALocalStepRefusesAnotherDatabase(t *testing.T) {
 	})
 }
 
+func TestOnlyALocalStepNeedsNoRightOnTheTableOfBranches(t *testing.T) {
+	if !isMySQL {
+		t.Skip("PostgreSQL hides nothing")
+	}
+	eachDriver(t, func(t *testing.T, s *shop) {
+		ctx, creating := workingWith(t, s.Client, local(returning(nil, nil)))
+		reaches(t, must(creating.Start(ctx, "1", nil)), "done")
+		for _, rights := range []string{"insert on t", "select, insert, delete on triumvir_step"} {
+			execute("orders", "grant "+rights+" to narrow")
+			defer execute("orders", "revoke "+rights+" from narrow")
+		}
+		execute("stock", "grant insert on t to narrow")
+		defer execute("stock", "revoke insert on t from narrow")
+
+		// The steps and the transaction get the same connection.
+		orders, config := ordersWith(t, s.library, asNarrow(dsn("orders")))
+		earlier := throughGateway(t, config, func(p passage) (int, string) {
+			status, body := p.forward()
+			return status, strings.ReplaceAll(body, `"hidden"`, `"other"`)
+		})
+		current := must(triumvir.New(config))
+		for _, own := range []*triumvir.Client{earlier, current} {
+			r := newRow()
+			ctx, order := workingWith(t, own, placing(orders, r))
+			equal(t, firstFailure(t, must(order.Start(ctx, "1", nil))), "")
+			r.isIn(t, "orders")
+		}
+		r := newRow()
+		err := current.Transact(ctx, func(ctx Context, _ *Transaction) error { return orders.Exec(ctx, r.insert()) })
+		fails(t, err, triumvir.ErrNotPrepared, "the server hides the table")
+
+		wrong, config := ordersWith(t, s.library, asNarrow(dsn("stock")))
+		ctx, order := workingWith(t, must(triumvir.New(config)), placing(wrong, r))
+		contains(t, firstFailure(t, must(order.Start(ctx, "1", nil))), "another database")
+		r.isNowhere(t)
+	})
+}
+
 func TestALocalStepChecksEachConnectionButAsksOnce(t *testing.T) {
 	c := &recorder{Connector: connectorTo("orders")}
 	pool, r := sql.OpenDB(c), newRow()

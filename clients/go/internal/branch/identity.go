@@ -15,7 +15,10 @@ type Cluster interface {
 // A Database is what the cluster says about a participant, or what [Markers] has found out without it.
 type Database struct {
 	Kind     string
-	Identity *struct{ Query, Value string } // absent in older clusters, and before the adapter has connected
+	Identity *Identity // absent in older clusters, and before the adapter has connected
+
+	// Whether it belongs to a [Namesake], whose connections may also have the hidden identity. No transaction uses it.
+	isNamesake bool
 
 	// For local steps and one-phase commits: the statements for their table.
 	markers *markerSQL
@@ -28,6 +31,17 @@ type Database struct {
 	noSpareUntil atomic.Pointer[time.Time]
 
 	checked byConnection[string] // the connections that lead to it, each with its mysql.server
+}
+
+// An Identity is a query, and its result in the participant's database.
+type Identity struct {
+	Query, Value string
+	// Hidden is the result there for a user from whom MariaDB or MySQL hides the table triumvir_branch.
+	Hidden string
+}
+
+func (d *Database) accepts(found string) bool {
+	return found == d.Identity.Value || d.isNamesake && found != "" && found == d.Identity.Hidden
 }
 
 func (d *Database) isChecked(key any) bool {
@@ -47,7 +61,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 		identity := b.Database.Identity
 		found, err := ask(ctx, identity.Query)
 		switch {
-		case err == nil && found == identity.Value:
+		case err == nil && b.Database.accepts(found):
 			b.Database.checked.store(b.key, "")
 			return nil
 		case sqlState(err) == "42501":
@@ -59,7 +73,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 			return err
 		case isFresh:
 			advice := "Check its URL"
-			if b.Kind == "mariadb" {
+			if b.Kind == "mariadb" && !b.Database.isNamesake {
 				advice += ", and that its user may insert into triumvir_branch: the server hides the table otherwise"
 			}
 			return fmt.Errorf("%w: the connection for %s leads to another database than the cluster's %[2]s: it has "+

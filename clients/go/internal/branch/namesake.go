@@ -2,7 +2,6 @@ package branch
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -61,27 +60,11 @@ func (n *Namesake) check(ctx context.Context, database *Database, conn Session) 
 		}
 		return err
 	}
-	m := &mysql{Branch: b}
-	err := m.recognize(ctx)
-	switch {
-	case sqlState(err) != "":
+	err := (&mysql{Branch: b}).recognize(ctx)
+	if sqlState(err) != "" {
 		return b.wrongDriver()
-	case errors.Is(err, ErrNotPrepared) && hidesIdentity(ctx, conn):
-		b.Database.checked.store(b.key, m.server)
-		return execAll(ctx, conn, "ROLLBACK AND NO CHAIN") // A query may have begun a transaction.
 	}
 	return err
-}
-
-// hidesIdentity reports whether the user has no right to triumvir_branch, which has the identity in MariaDB and MySQL.
-// Local steps need no such right, so they go on unchecked.
-func hidesIdentity(ctx context.Context, conn Session) bool {
-	const listed = "SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'triumvir_branch'"
-	if found, err := conn.Ask(ctx, listed); found != "" || err != nil {
-		return false
-	}
-	_, err := conn.Ask(ctx, "SELECT 1 FROM triumvir_branch LIMIT 0")
-	return mysqlNumber(err) == myDenied
 }
 
 func (n *Namesake) database(ctx context.Context) (*Database, error) {
@@ -102,8 +85,12 @@ func (n *Namesake) Describe(ctx context.Context, participant string) (*Database,
 	switch {
 	case err != nil && !isUnknown && (failure == nil || failure.Down == nil):
 		return nil, err
+	case len(all) == 1 && all[0] != nil && all[0].Kind == "mariadb" && all[0].Identity != nil && all[0].Identity.Hidden == "":
+		// An earlier cluster does not say what a user without a right on triumvir_branch sees, so there is no check.
+		life = withoutNamesake
 	case len(all) == 1 && all[0] != nil && (all[0].Kind == "postgres" || all[0].Kind == "mariadb"):
 		found = all[0]
+		found.isNamesake = true
 	case err == nil || isUnknown:
 		life = withoutNamesake
 	}
