@@ -6,6 +6,7 @@ mod check;
 pub(crate) mod copies;
 mod costs;
 mod dumps;
+mod gone_back;
 mod half_alive;
 pub(crate) mod hosted;
 pub(crate) mod mariadb;

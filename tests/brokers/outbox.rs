@@ -3,6 +3,7 @@
 mod alone;
 pub(crate) mod broker;
 mod crashes;
+mod dumps;
 mod extended;
 mod faults;
 mod ordinary;

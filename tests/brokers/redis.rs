@@ -232,6 +232,22 @@ async fn without_a_receipt_an_operator_decides(shop: &mut Shop) -> anyhow::Resul
     shop.adapter.drain().await?;
     shop.expect("rpop jobs 9", "lost").await?;
 
+    for (end, again) in [("undelivered", "1"), ("delivered", "0")] {
+        let asked = shop
+            .adapter
+            .die(AFTER_STORED, &[publish("list:jobs", end)])
+            .await?;
+        shop.ask("flushall").await?;
+        shop.adapter.restart("").await?;
+        shop.adapter.wait_listed("Redis has no receipt").await?;
+        let txn = asked.await??;
+        shop.adapter.settle(txn, end).await?;
+        shop.adapter.drain().await?;
+        shop.expect("llen jobs", again).await?;
+        let outcome = shop.adapter.system.client.outcome(txn).await?;
+        anyhow::ensure!(outcome.ended_otherwise.is_empty(), "{outcome:?}");
+    }
+
     let asked = shop.adapter.die(AFTER_STORED, &[key]).await?;
     shop.ask("flushall").await?;
     shop.adapter.restart("").await?;

@@ -220,6 +220,13 @@ async fn a_refused_message_delays_only_its_key(shop: &mut Shop) -> anyhow::Resul
     }
     ensure!(others == ["b1", "b2"], "{others:?}");
     shop.adapter.wait_listed("answered 422").await?;
+    // It is in no batch, so this would drop it.
+    let settled = shop
+        .adapter
+        .system
+        .settle(EVENTS, refused, "undelivered")
+        .await?;
+    ensure!(settled.stderr.contains("no batch in doubt"), "{settled:?}");
     shop.adapter.settle(refused, "aborted").await?;
     for data in ["a2", "a3"] {
         let mut request = shop.billing.next().await?;

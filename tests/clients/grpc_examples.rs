@@ -6,9 +6,9 @@ use anyhow::ensure;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
-use triumvir_testkit::{PortLease, Postgres};
+use triumvir_testkit::{PortLease, Postgres, Process, ProcessGroup};
 use triumvir_tests::packages::pass;
-use triumvir_tests::{Setup, System, path, run, wait};
+use triumvir_tests::{Setup, System, binary, path, run, wait};
 
 use super::rust::program;
 use crate::operations::conformance::{suite_in, with_path};
@@ -145,37 +145,47 @@ async fn an_order_is_in_both_services_or_in_neither() -> anyhow::Result<()> {
     .await
 }
 
+/// Proves: the commands of the guide give a good verdict for the example, although it is killed, and a bad one when it loses
+/// sales.
 #[tokio::test(flavor = "multi_thread")]
-async fn chaos_with_the_inventory_has_a_good_verdict() -> anyhow::Result<()> {
-    let (server, directory) = (server_with(100_000).await?, TempDir::new()?);
-    let (_inventory, port) = serve("inventory", &server, "").await?;
-    let file = directory.path().join("inventory.toml");
-    let text = std::fs::read_to_string(path("docs/examples/grpc/chaos.toml"))?;
-    std::fs::write(
-        &file,
-        text.replace("$INVENTORY_URL", &server.url("inventory")),
+async fn the_guide_to_chaos_judges_the_inventory() -> anyhow::Result<()> {
+    let (server, port, directory) = (
+        Postgres::start(&[]).await?,
+        PortLease::take()?,
+        TempDir::new()?,
+    );
+    let page = std::fs::read_to_string(path("docs/use/chaos.md"))?;
+    let blocks = page
+        .split("```sh\n")
+        .skip(1)
+        .filter_map(|rest| rest.split("```").next());
+    // The first one builds the programs.
+    let script = blocks.skip(1).collect::<String>();
+    let script = script
+        .replace("127.0.0.1:50051", &port.address().to_string())
+        .replace("--for 1m", "--for 20s");
+    std::fs::write(directory.path().join("inventory.sql"), SCHEMA)?;
+    std::os::unix::fs::symlink(
+        program("inventory").await?,
+        directory.path().join("inventory"),
     )?;
-    let participant = format!("--participant=inventory=grpc://{}", port.address());
-    let other = format!("--other=inventory={}", file.display());
-    let report = format!("--folder={}", directory.path().join("chaos").display());
-    let output = run(&[
-        "chaos",
-        "--local",
-        "--fault=kill",
-        "--for=20s",
-        "--rate=30",
-        &participant,
-        &other,
-        &report,
-    ])
-    .await?;
-    ensure!(output.status == Some(0), "{output:?}");
-    let sold = server
-        .psql(
-            "inventory",
-            &["select count(*) from reservations where state = 'sold'"],
-        )
-        .await?;
-    ensure!(sold.trim().parse::<u32>()? > 0);
+    std::os::unix::fs::symlink(binary(), directory.path().join("triumvir"))?;
+    let mut shell = Command::new("bash");
+    shell
+        .args(["-e", "-c", &script])
+        .current_dir(&directory)
+        .env("PATH", with_path(directory.path())?);
+    shell
+        .env("PGHOST", "127.0.0.1")
+        .env("PGPORT", server.address().port().to_string())
+        .env("PGUSER", "postgres");
+    let (group, log) = (ProcessGroup::new()?, directory.path().join("log"));
+    let ended = Process::spawn(&mut shell, &group, &log)?.wait().await?;
+    let printed = std::fs::read_to_string(log)?;
+    let verdicts = (printed.find("GOOD"), printed.find("BAD"));
+    ensure!(
+        ended.success() && matches!(verdicts, (Some(good), Some(bad)) if good < bad),
+        "{printed}"
+    );
     Ok(())
 }

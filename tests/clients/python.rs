@@ -75,6 +75,7 @@ async fn the_contract_holds_with_mysql() -> anyhow::Result<()> {
         FORMER_PRIMARY,
         "tests/test_local_runs.py",
         "tests/test_server.py",
+        "tests/test_strays.py",
         "tests/test_waits.py",
     ];
     with_mysql(pytest(&files)?).await

@@ -164,3 +164,34 @@ async fn a_panic_ends_only_its_copy() -> anyhow::Result<()> {
     );
     shop.check(next, true).await
 }
+
+/// Proves: the adapter of MariaDB and MySQL can be told to run no SQL of commit requests.
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_can_refuse_sql() -> anyhow::Result<()> {
+    let server = triumvir_testkit::Mariadb::start(&[]).await?;
+    server
+        .sql("create database orders; create user app; grant all on *.* to app")
+        .await?;
+    let setup = Setup::new()
+        .one_replica()
+        .replicas_with(&["--adapters-allow-mysql-sql=false"]);
+    let system = System::start_with(
+        setup
+            .hosted(&["orders"])
+            .database("orders", server.url_as("app", "orders")),
+    )
+    .await?;
+    let part = triumvir_client::sql("select 1");
+    let ended = system
+        .client
+        .transaction()
+        .at("orders", part)
+        .commit()
+        .await;
+    let error = ended
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default();
+    ensure!(error.contains("sql-not-allowed"), "{error}");
+    Ok(())
+}

@@ -6,12 +6,17 @@ use std::process::Command;
 use anyhow::ensure;
 use triumvir_tests::{binary, python};
 
-/// Runs a function of main.py. Everything that it starts or writes is in its namespaces, and ends with it.
+/// Runs a function of main.py.
 fn on_hosts(story: &str) -> anyhow::Result<()> {
+    run("main.py", story)
+}
+
+/// Everything that the program starts or writes is in its namespaces, and ends with it.
+fn run(program: &str, argument: &str) -> anyhow::Result<()> {
     let mut test = Command::new("unshare");
     test.args(["--net", "--pid", "--mount-proc", "--kill-child"]);
-    test.args(python("tests/operations/install/main.py")?);
-    test.arg(story).env_clear();
+    test.args(python(&format!("tests/operations/install/{program}"))?);
+    test.arg(argument).env_clear();
     test.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .arg(binary());
@@ -70,4 +75,10 @@ fn soak_a_cluster_is_adopted() -> anyhow::Result<()> {
 #[test]
 fn soak_the_directory_survives_bad_input() -> anyhow::Result<()> {
     on_hosts("preparation")
+}
+
+/// Proves: `triumvir chaos` runs on the deployment of install.md, with TLS, an outbox and sagas, and its verdict is good.
+#[test]
+fn soak_the_installed_cluster_survives_chaos() -> anyhow::Result<()> {
+    run("endurance.py", "3m")
 }

@@ -165,8 +165,15 @@ impl System {
         self.cluster.restart(&FIRST)?;
         // The start and the election can take longer than a command waits.
         let probe = async || {
-            let status = self.wait_status(&FIRST).await?;
-            Ok(status.leader.map(drop).ok_or("no leader"))
+            // With TLS, the first process now has the certificate of another id.
+            let mut all = self
+                .client
+                .status()
+                .await
+                .into_iter()
+                .filter_map(|one| one.status.ok());
+            let is_led = all.any(|one| one.replica.to_string() == id && one.leader.is_some());
+            Ok(is_led.then_some(()).ok_or("no leader"))
         };
         wait("the restored cluster to have a leader", probe).await
     }

@@ -108,6 +108,10 @@ impl<A: Adapter> Operators<A> {
         if request.because.trim().is_empty() {
             return Err(Failure::new(Code::Malformed, "a reason must be given"));
         }
+        if request.batch {
+            let why = "a database has no batch of messages: settle it as committed or as aborted";
+            return Err(Failure::new(Code::CannotBeSettled, why));
+        }
         let word = match ended {
             Decision::Commit => "committed",
             Decision::Abort => "aborted",

@@ -167,15 +167,10 @@ impl Target {
 
     /// Finds out what a participant stores data in, and whether it accepts the transactions of a run.
     async fn kind(&self, name: &str, found: &ParticipantStatus) -> Result<Kind, Failure> {
-        let address = &found.address;
-        match self.client.kv(address)?.get(["triumvir-chaos"]).await {
-            Ok(_) => return Ok(Kind::KeyValue),
-            Err(failure) if failure.code == Code::UnsupportedVersion => {}
-            Err(failure) => {
-                let what =
-                    format!("the participant {name} at {address} does not answer: {failure}");
-                return Err(unhealthy(what));
-            }
+        // A replica answers at the address of a hosted database, and would be taken for an impostor.
+        let is_database = matches!(&*found.kind, "postgres" | "mariadb");
+        if !is_database && self.has_keys(name, &found.address).await? {
+            return Ok(Kind::KeyValue);
         }
         let version = self.client.transaction().at(name, sql("select version()"));
         let refused = match version.commit().await {
@@ -198,6 +193,16 @@ impl Target {
         Err(failure.next(
             "check that its database exists and can be reached. Use --other for a message broker or a service",
         ))
+    }
+
+    async fn has_keys(&self, name: &str, address: &str) -> Result<bool, Failure> {
+        match self.client.kv(address)?.get(["triumvir-chaos"]).await {
+            Ok(_) => Ok(true),
+            Err(failure) if failure.code == Code::UnsupportedVersion => Ok(false),
+            Err(failure) => Err(unhealthy(format!(
+                "the participant {name} at {address} does not answer: {failure}"
+            ))),
+        }
     }
 
     /// A connection to the process at `address`.

@@ -250,31 +250,7 @@ impl Action {
                     }),
                 }
             }
-            Self::Settle(name, txn) => {
-                let decision = match entered.ends.as_str() {
-                    "committed" => v1::Decision::Commit,
-                    "aborted" => v1::Decision::Abort,
-                    _ => return Err("choose how it ends".to_owned().into()),
-                };
-                if !End::of(source, *txn).await?.allows(&entered.ends) {
-                    return Err("the cluster has decided otherwise".to_owned().into());
-                }
-                let found = look.participants.iter().find(|one| one.name == *name);
-                let participant = found.ok_or_else(|| format!("there is no participant {name}"))?;
-                let channel = source.participant(name, &participant.address)?;
-                let by = source.person();
-                let request = v1::SettleRequest {
-                    txn: ids::txn_bytes(*txn),
-                    decision: decision.into(),
-                    because: entered.because.trim().to_owned(),
-                    by: by.map_or_else(|| "somebody".to_owned(), |by| by.name().to_owned()),
-                };
-                let settled = PreparedWorkClient::new(channel)
-                    .settle(source.timed(request))
-                    .await;
-                settled.map_err(|status| Failure::from_status(&status))?;
-                Ok(())
-            }
+            Self::Settle(name, txn) => settle(source, look, (name, *txn), entered).await,
             Self::Saga(name, verb) => saga::act(&client, name, verb, entered).await,
             Self::Schedule(name, paused) => saga::pause(&client, name, *paused).await,
             Self::Outbox(repair) => repair.act(source, look, entered).await,
@@ -480,4 +456,36 @@ pub(crate) fn missing(source: &Source, look: &Look, base: &str) -> askama::Resul
         entered: &Entered::default(),
     }
     .render()
+}
+
+async fn settle(
+    source: &Source,
+    look: &Look,
+    (name, txn): (&str, TxnId),
+    entered: &Entered,
+) -> Result<(), NotDone> {
+    let decision = match entered.ends.as_str() {
+        "committed" => v1::Decision::Commit,
+        "aborted" => v1::Decision::Abort,
+        _ => return Err("choose how it ends".to_owned().into()),
+    };
+    if !End::of(source, txn).await?.allows(&entered.ends) {
+        return Err("the cluster has decided otherwise".to_owned().into());
+    }
+    let found = look.participants.iter().find(|one| one.name == name);
+    let participant = found.ok_or_else(|| format!("there is no participant {name}"))?;
+    let channel = source.participant(name, &participant.address)?;
+    let by = source.person();
+    let request = v1::SettleRequest {
+        txn: ids::txn_bytes(txn),
+        decision: decision.into(),
+        because: entered.because.trim().to_owned(),
+        by: by.map_or_else(|| "somebody".to_owned(), |by| by.name().to_owned()),
+        batch: false,
+    };
+    let settled = PreparedWorkClient::new(channel)
+        .settle(source.timed(request))
+        .await;
+    settled.map_err(|status| Failure::from_status(&status))?;
+    Ok(())
 }

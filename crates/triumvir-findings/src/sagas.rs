@@ -22,7 +22,9 @@ pub(crate) fn add(facts: &Facts, findings: &mut Vec<Finding>) {
             ));
         }
         findings.extend(about_plans(kind));
-        if kind.unclaimed_millis > UNCLAIMED_MILLIS && kind.blocked.is_empty() {
+        if !kind.held_by.is_empty() {
+            findings.push(held(kind));
+        } else if kind.unclaimed_millis > UNCLAIMED_MILLIS && kind.blocked.is_empty() {
             findings.push(critical(
                 "sagas-unclaimed",
                 name,
@@ -44,6 +46,21 @@ pub(crate) fn add(facts: &Facts, findings: &mut Vec<Finding>) {
         }
     }
     findings.extend(near_limit(facts));
+}
+
+fn held(SagaKind { name, held_by, .. }: &SagaKind) -> Finding {
+    let database = argument(held_by);
+    critical(
+        "sagas-held",
+        name,
+        &format!("sagas of the kind {name} take no step"),
+        &format!(
+            "{held_by} has lost writes, and the work of their earlier steps may be among them"
+        ),
+        &format!(
+            "deal with the findings about {held_by}, and enter the lost work again. Then run `triumvir participant acknowledge {database} --because TEXT`"
+        ),
+    )
 }
 
 fn about_plans(kind: &SagaKind) -> impl Iterator<Item = Finding> {

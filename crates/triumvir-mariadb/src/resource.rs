@@ -36,6 +36,7 @@ use crate::{Journal, MariadbConfig};
 #[derive(Clone, Debug)]
 pub struct Mariadb {
     pub(crate) adapter: Arc<MariadbAdapter>,
+    allows_sql: bool,
 }
 
 /// Why the adapter cannot start. It has not connected yet.
@@ -164,7 +165,17 @@ impl Mariadb {
         tokio::spawn(looks::serve(Arc::downgrade(&adapter), questions));
         database::search(&adapter);
         tokio::spawn(triumvir_adapter::outside::recover(Arc::downgrade(&adapter)));
-        Self { adapter }
+        Self {
+            adapter,
+            allows_sql: true,
+        }
+    }
+
+    /// Says whether commit requests may contain SQL. By default they may.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allowing_sql(self, allows_sql: bool) -> Self {
+        Self { allows_sql, ..self }
     }
 
     /// Waits until the database can be used, but no longer than `time`. Returns false if it cannot
@@ -403,6 +414,10 @@ impl Resource for Mariadb {
             return Err(Refusal::new("outbox-only", why));
         }
         let statements = parse(&work)?;
+        if statements.is_some() && !self.allows_sql {
+            let detail = "this participant runs no SQL from commit requests: set allow_sql, or prepare the transaction yourself";
+            return Err(Refusal::new("sql-not-allowed", detail));
+        }
         let _voting = self.adapter.frame.voting(branch.txn);
         let Some(statements) = statements else {
             return self.adapter.vote(branch.txn).await;

@@ -313,6 +313,14 @@ impl<B: Broker> Resource for Messages<B> {
         }
     }
 
+    fn is_in_open_batch(&self, txn: TxnId) -> bool {
+        let journal = &self.shared.journal;
+        let left = journal.waiting_of(txn).unwrap_or_default();
+        journal
+            .last_batch()
+            .is_ok_and(|open| left.iter().any(|one| open.contains(one)))
+    }
+
     fn settles_in_parts(&self, txn: TxnId) -> bool {
         let left = self.shared.journal.waiting_of(txn).unwrap_or_default();
         left.iter().any(Waiting::is_merged)

@@ -152,6 +152,9 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
         if *work != *PART {
             return self.adapter.prepare(branch, work).await;
         }
+        // MariaDB and MySQL load a dump table by table, so the relay's own check may have come a moment too early.
+        let checked = self.shared.table.check_journal().await;
+        checked.map_err(|why| Refusal::new("stale-batch", why).retryable())?;
         let write = self.shared.batches.vote(branch.txn).ok_or_else(|| {
             let detail = "the relay of this holder does not ask for this batch";
             Refusal::new("stale-batch", detail).retryable()

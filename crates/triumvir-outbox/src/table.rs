@@ -211,6 +211,12 @@ pub trait Table: Send + Sync + 'static {
         async { Ok(()) }
     }
 
+    /// Fails if the database no longer has the journal of this term. Rows that were read before may then be those of a dump,
+    /// such as production's in a staging database.
+    fn check_journal(&self) -> impl Future<Output = Answer<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// Some destinations of rows that are not among the sorted `known` ones.
     fn others(&self, known: &[&str]) -> impl Future<Output = Answer<Vec<String>>> + Send;
 

@@ -142,6 +142,13 @@ pub trait Resource: Send + Sync + 'static {
         async { false }
     }
 
+    /// Whether [`settle`](Self::settle) of `txn` decides about a batch of messages that the broker may have.
+    #[doc(hidden)]
+    fn is_in_open_batch(&self, txn: TxnId) -> bool {
+        let _ = txn;
+        false
+    }
+
     /// Whether [`settle`](Self::settle) ends only a part of `txn`, and has stored that when it returns.
     #[doc(hidden)]
     fn settles_in_parts(&self, txn: TxnId) -> bool {

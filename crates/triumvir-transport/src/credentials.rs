@@ -153,6 +153,13 @@ impl Credentials {
         Self(self.0.clone(), Some(Arc::new(PerCall::Behalf(person, uri))))
     }
 
+    /// The same without a token, and on behalf of nobody.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_itself(&self) -> Self {
+        Self(self.0.clone(), None)
+    }
+
     /// Whether calls send a token. They go only to replicas, which relay those for other processes.
     #[doc(hidden)]
     #[must_use]

@@ -121,7 +121,8 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Cluster/RemoveMember", &[Operator]),
 
     ("/triumvir.v1.Access/WhoAmI", EVERYBODY),
-    ("/triumvir.v1.Access/Revoke", &[Operator]),
+    // A hosted adapter repeats the revocations that a restore has lost.
+    ("/triumvir.v1.Access/Revoke", &[Operator, Replica]),
     ("/triumvir.v1.Access/ListRevocations", &[Operator, Viewer]),
 
     ("/triumvir.v1.Support/Collect", &[Operator]),

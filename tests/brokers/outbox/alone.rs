@@ -1,11 +1,6 @@
 //! A database that uses only its outbox needs nothing of XA, and goes on by itself when it has lost writes.
 
-use std::fs::File;
-use std::path::Path;
-use std::process::Stdio;
-
 use anyhow::{Context as _, ensure};
-use tokio::process::Command;
 use triumvir_client::payload;
 use triumvir_tests::{Setup, wait};
 
@@ -27,35 +22,6 @@ async fn copy_data(server: &mut Server, back: bool) -> anyhow::Result<()> {
         Server::Postgres(server) => copy!(server),
         Server::Mysql(server) => copy!(server),
     }
-}
-
-/// Dumps the database into `file`, or loads that `back` into the same database while all runs.
-async fn dump(server: &Server, file: &Path, back: bool) -> anyhow::Result<()> {
-    let mut command = match server {
-        Server::Postgres(own) => {
-            let (program, option) = if back {
-                ("psql", "-1")
-            } else {
-                ("pg_dump", "--clean")
-            };
-            let mut command = Command::new(own.program_path(program));
-            command.args([option, &server.url()]);
-            command
-        }
-        Server::Mysql(own) => {
-            let program = if back { "mariadb" } else { "mariadb-dump" };
-            let mut command = Command::new(own.program_path(program)?);
-            let port = format!("-P{}", own.address().port());
-            command.args(["--no-defaults", "-h127.0.0.1", &port, "-uapp", ORDERS]);
-            command
-        }
-    };
-    match back {
-        true => command.stdin(File::open(file)?).stdout(Stdio::null()),
-        false => command.stdout(File::create(file)?),
-    };
-    ensure!(command.status().await?.success(), "{command:?} has failed");
-    Ok(())
 }
 
 /// How a database goes back in time.
@@ -83,7 +49,7 @@ async fn lose_writes(server: Server, flags: &[&str], restore: Restore) -> anyhow
         rig.system.wait_settled().await?;
         match restore {
             Restore::Files => copy_data(&mut rig.server, data == "lost").await?,
-            Restore::Dump => dump(&rig.server, file.path(), data == "lost").await?,
+            Restore::Dump => rig.server.dump(file.path(), data == "lost").await?,
         }
     }
     rig.sql(&message("orders.new", "a", "after")).await?;

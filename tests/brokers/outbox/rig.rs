@@ -1,9 +1,13 @@
 //! A database with an outbox, a stream, and a cluster between them.
 
+use std::fs::File;
+use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Error};
+use anyhow::{Context as _, Error, ensure};
 use serde_json::Value;
+use tokio::process::Command;
 use triumvir_testkit::{Mariadb, Postgres};
 use triumvir_tests::{DEADLINE, Setup, System, run, wait};
 use triumvir_transport::Role;
@@ -28,7 +32,7 @@ impl Server {
     }
 
     /// Its sessions see uncommitted rows, unless they say otherwise. In MySQL, its user lacks the right that XA needs.
-    pub(super) async fn mysql() -> anyhow::Result<Self> {
+    pub(crate) async fn mysql() -> anyhow::Result<Self> {
         let server = Mariadb::start(&["--transaction-isolation=READ-UNCOMMITTED"]).await?;
         let user = "create database orders; create user app; grant all on orders.* to app";
         server.sql(user).await?;
@@ -49,6 +53,34 @@ impl Server {
         })
     }
 
+    /// Dumps the database into `file`, or loads that `back` into it.
+    pub(crate) async fn dump(&self, file: &Path, back: bool) -> anyhow::Result<()> {
+        let mut command = match self {
+            Self::Postgres(own) => {
+                let (program, options) = match back {
+                    true => ("psql", ["--single-transaction", "--set=ON_ERROR_STOP=1"]),
+                    false => ("pg_dump", ["--clean", "--if-exists"]),
+                };
+                let mut command = Command::new(own.program_path(program));
+                command.args(options).arg(self.url());
+                command
+            }
+            Self::Mysql(own) => {
+                let program = if back { "mariadb" } else { "mariadb-dump" };
+                let mut command = Command::new(own.program_path(program)?);
+                let port = format!("-P{}", own.address().port());
+                command.args(["--no-defaults", "-h127.0.0.1", &port, "-uapp", ORDERS]);
+                command
+            }
+        };
+        match back {
+            true => command.stdin(File::open(file)?).stdout(Stdio::null()),
+            false => command.stdout(File::create(file)?),
+        };
+        ensure!(command.status().await?.success(), "{command:?} has failed");
+        Ok(())
+    }
+
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Postgres(_) => "postgres",
@@ -56,11 +88,26 @@ impl Server {
         }
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         match self {
             Self::Postgres(server) => server.url("postgres"),
             Self::Mysql(server) => server.url_as("app", ORDERS),
         }
+    }
+
+    /// The number of the database's own journal, as its row of the state has it.
+    pub(crate) async fn journal_number(&self) -> anyhow::Result<Vec<Vec<String>>> {
+        let query = "select value from triumvir_participant where name = 'orders' and part = 'journal' and key = 'number'";
+        self.session().await?.run(query).await
+    }
+
+    /// Waits until that is no longer `before`.
+    pub(crate) async fn wait_number_raised(&self, before: &[Vec<String>]) -> anyhow::Result<()> {
+        wait("a higher number", async || {
+            let now = self.journal_number().await?;
+            Ok((now != before).then_some(()).ok_or(now))
+        })
+        .await
     }
 }
 

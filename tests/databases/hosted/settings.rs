@@ -105,10 +105,6 @@ async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
             "for something else",
         ),
         (table(&format!("port = {}", taken.port())), "in use"),
-        (
-            table("allow_sql = false").replace("postgres:", "mysql:"),
-            "always runs SQL",
-        ),
     ];
     let flags = flags.map(|(flags, words)| (flags, String::new(), words));
     let files = files.map(|(file, words)| (String::new(), file, words));

@@ -18,10 +18,10 @@ PACKAGE = "triumvir_0.1.0_amd64.deb"
 STARTED = {}
 
 
-def run(*line, status=0):
+def run(*line, status=0, seconds=900):
     """Returns all that the command has printed. With the status None, it may fail."""
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    ended = subprocess.run(line, text=True, timeout=900, check=False, **streams)
+    ended = subprocess.run(line, text=True, timeout=seconds, check=False, **streams)
     assert status in (None, ended.returncode), f"{line} has ended with {ended.returncode}:\n{ended.stdout}"
     return ended.stdout.strip()
 

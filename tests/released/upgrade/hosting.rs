@@ -40,7 +40,7 @@ async fn start_as_released(broker: &Broker) -> anyhow::Result<Site> {
 }
 
 /// Proves: messages that wait in the journal of the broker's adapter and in the outbox arrive once and in order, after
-/// the steps of docs/run/upgrade.md have left three processes with one file and three certificates.
+/// docs/compatibility/deployments.md has left three processes with one file and three certificates.
 #[tokio::test(flavor = "multi_thread")]
 async fn participants_move_into_the_replicas_while_messages_wait() -> anyhow::Result<()> {
     let mut broker = Broker::nats(Duration::from_millis(100)).await?;

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::dialect::Dialect;
 use super::galera::{Galera, NO_XA};
@@ -64,6 +64,8 @@ pub(crate) struct LocalPool {
     dialect: Mutex<Option<Arc<dyn Dialect>>>,
     /// What [`Self::identify`] has last found.
     pub(super) checked: Mutex<Option<Arc<Checked>>>,
+    /// When [`Self::compare`] has last succeeded.
+    pub(super) compared: Mutex<Option<Instant>>,
     semi_sync: SemiSync,
     /// If this is set, all branches run inside it.
     outer: OnceLock<Outer>,
@@ -77,6 +79,7 @@ impl LocalPool {
             classify: D::cause,
             dialect: Mutex::default(),
             checked: Mutex::default(),
+            compared: Mutex::default(),
             semi_sync: SemiSync::default(),
             outer: OnceLock::new(),
         }

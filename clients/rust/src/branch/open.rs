@@ -1,8 +1,9 @@
 //! Begins a branch, and checks that it is in the participant's database. Work in any other would stay prepared for ever.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use triumvir_client::TxnId;
 
 use super::dialect::Dialect;
@@ -12,6 +13,9 @@ use super::{Branch, LocalPool, Terms};
 use crate::cluster::{Cluster, Identity};
 use crate::driver::{Cause, Driver, Server, Session};
 use crate::{Database, Error, lock};
+
+/// For so long, local steps rely on a comparison of their pool with the cluster's database.
+const COMPARED_FOR: Duration = Duration::from_secs(10);
 
 /// A pool leads to the database with this identity.
 pub(crate) struct Checked {
@@ -79,6 +83,43 @@ impl Branch {
 }
 
 impl LocalPool {
+    /// Fails if the cluster has a database under this `name`, and the pool leads to another one. Local steps need no adapter.
+    pub(crate) async fn compare(&self, cluster: &Cluster, name: &str) -> Result<(), Error> {
+        if self.has_outer() || lock(&self.compared).is_some_and(|at| at.elapsed() < COMPARED_FOR) {
+            return Ok(());
+        }
+        // The call fails for an unknown name, and while the adapter is down.
+        let said = cluster.begin(vec![name.to_owned()]).await.ok();
+        let said = said.and_then(|(_, mut all)| all.pop()).unwrap_or_default();
+        let server = match &*said.kind {
+            "postgres" if !said.identity.is_empty() => Some(Server::Postgres),
+            "mariadb" if !said.identity_hidden.is_empty() => Some(Server::MySql),
+            _ => None,
+        };
+        if let Some(server) = server {
+            let (query, value) = (said.identity_query, said.identity);
+            let identity = Identity {
+                server,
+                query,
+                value,
+            };
+            check_server(name, &identity, self.server)?;
+            let mut session = self.plain().await.map_err(Error::Work)?;
+            let found = find(&mut *session, &identity).await.map_err(Error::Work)?;
+            if found != identity.value && found != said.identity_hidden {
+                let expected = &identity.value;
+                let text = format!(
+                    "{name}: its pool leads to {found}, but the cluster to {expected}. Check the pool's URL"
+                );
+                // Another worker may have the right one, so this is an ordinary failure.
+                return Err(Error::Work(anyhow::Error::msg(text)));
+            }
+            session.end("ROLLBACK").await.map_err(Error::Work)?;
+        }
+        *lock(&self.compared) = Some(Instant::now());
+        Ok(())
+    }
+
     /// Makes the check that [`Branch::open`] has left for later, on the branch's own connection.
     pub(crate) async fn identify(
         &self,

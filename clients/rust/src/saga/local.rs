@@ -43,6 +43,10 @@ impl Local {
                 "in this saga, it is no local step",
             ));
         };
+        self.markers
+            .pool
+            .compare(cluster, &self.markers.database)
+            .await?;
         let statements = cluster.markers.get_or_try_init(|| claimed.markers());
         let statements = statements.await.map_err(Error::of_call)?;
         let table = StepTable::open(self.markers.clone(), statements, claimed);

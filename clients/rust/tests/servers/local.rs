@@ -83,6 +83,31 @@ pub(crate) async fn a_local_step_commits_once_and_is_compensated<L: Library>() -
     Ok(())
 }
 
+pub(crate) async fn a_local_step_refuses_another_database_than_the_participant<L: Library>()
+-> Result<()> {
+    let shop = Shop::<L>::open().await?;
+    let wrong = triumvir::Database::new("orders", shop.pools[1].clone());
+    let saga = shop
+        .triumvir
+        .saga::<String>(&shop.table)
+        .local("add", &wrong, async |tx, _| {
+            L::send(&tx, &wrong, &shop.addition(1)).await
+        });
+    saga.start("0", &String::new()).await?;
+    let failed = async {
+        loop {
+            let found = format!("{:?}", shop.saga("0").await?);
+            if found.contains("Check the pool's URL") || shop.counters().await? != [0, 0] {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    with_workers([saga.work()], failed).await?;
+    assert_eq!(shop.counters().await?, [0, 0]);
+    Ok(())
+}
+
 pub(crate) async fn the_marker_of_another_attempt_decides<L: Library>() -> Result<()> {
     let (server, shop) = Shop::<L>::for_local_steps().await?;
     let saga = shop

@@ -106,6 +106,12 @@ impl<S: JournalServer> Copy<S> {
         {
             return foreign(other_name(found, config.cluster.clone()));
         }
+        // A damaged journal does not register. Its mark may be missing, or one that a holder has written into the dump.
+        if header.damage.is_some() && header.id.is_some_and(|id| self.contact.disowns(id)) {
+            return foreign(
+                "a journal that this cluster has never had has replaced its own".to_owned(),
+            );
+        }
         let Some(mark) = header.mark.filter(|_| reach("copy::check-cluster")) else {
             return Ok(());
         };

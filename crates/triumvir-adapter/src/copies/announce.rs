@@ -89,6 +89,15 @@ impl Contact {
             .any(|one| Some(&one.disk) == id.as_ref() || one.restoring && one.disk.is_empty())
     }
 
+    /// Whether the participant has never had a journal with this `id`, as far as the replicas can tell.
+    pub(super) fn disowns(&self, id: u128) -> bool {
+        let (id, standings) = (ids::number_bytes(id), self.standings.borrow());
+        let mut known = standings.values().flat_map(|one| &one.disks).peekable();
+        known.peek().is_some()
+            && known.all(|disk| *disk != id)
+            && standings.values().all(|one| !one.restoring)
+    }
+
     /// Asks all replicas at once, and combines their answers. Waits for one that knows a holder, for a majority, or for
     /// all. `None` if none answers.
     pub(super) async fn contest(

@@ -13,6 +13,7 @@ use triumvir_participant::tables::{Changes, Header, Job, Wanted};
 use triumvir_wire::released::Symptom;
 use triumvir_wire::v1::CopyFault;
 
+use super::revocations::Kept;
 use super::standby::Copy;
 use super::term::{End, Memory};
 use super::{Found, JournalServer, Signs, State};
@@ -39,6 +40,7 @@ struct Expected {
     holder: Option<Vec<u8>>,
     /// An ended branch from before the last probe, and all since. A dump from that time has the same `holder`.
     ended: BTreeSet<TxnId>,
+    revocations: Kept,
     due: Instant,
 }
 
@@ -47,6 +49,7 @@ impl Expected {
         Self {
             holder: header.holder.clone(),
             ended: BTreeSet::new(),
+            revocations: header.revocations.clone(),
             due: Instant::now() + PROBE_EVERY,
         }
     }
@@ -169,6 +172,8 @@ impl<S: JournalServer> Copy<S> {
         if self.minds_damage() && self.is_changed(connection, expected).await? {
             return self.refuse(connection, CHANGED.to_owned()).await;
         }
+        self.keep_revocations(connection, &mut expected.revocations)
+            .await?;
         // The dump of a drained database may lock the tables, and must stay the latest state.
         if !self.contact.is_drained.get() {
             let mut changes = Changes::of_new_holder(&self.address());

@@ -12,6 +12,7 @@ mod holder;
 mod journal;
 mod orders;
 mod panics;
+mod revocations;
 mod standby;
 mod term;
 

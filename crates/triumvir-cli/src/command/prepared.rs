@@ -77,6 +77,10 @@ enum Ends {
     Committed,
     /// The changes are rolled back
     Aborted,
+    /// For a batch of messages in doubt: the broker has it
+    Delivered,
+    /// For such a batch: the broker lacks it, so it is published again
+    Undelivered,
 }
 
 #[derive(Debug, Serialize)]
@@ -304,14 +308,15 @@ pub(crate) async fn settle(
 ) -> anyhow::Result<ExitCode> {
     let mut client = PreparedWorkClient::new(connect(&args.name, globals).await?);
     let decision = match args.ends {
-        Ends::Committed => v1::Decision::Commit,
-        Ends::Aborted => v1::Decision::Abort,
+        Ends::Committed | Ends::Undelivered => v1::Decision::Commit,
+        Ends::Aborted | Ends::Delivered => v1::Decision::Abort,
     };
     let request = v1::SettleRequest {
         txn: ids::txn_bytes(args.txn),
         decision: decision.into(),
         because: args.because.clone(),
         by: std::env::var("USER").unwrap_or_else(|_| "somebody".to_owned()),
+        batch: matches!(args.ends, Ends::Delivered | Ends::Undelivered),
     };
     let settled = client
         .settle(timed(request, globals))

@@ -96,7 +96,7 @@ fn link(finding: &Finding) -> Option<(String, String)> {
         }
         "sagas-stuck" => ("sagas?show=stuck".to_owned(), "Stuck sagas"),
         "sagas-failing" => ("sagas?show=failing".to_owned(), "Failing sagas"),
-        "sagas-unclaimed" | "sagas-plans" | "sagas-unheard" => {
+        "sagas-unclaimed" | "sagas-held" | "sagas-plans" | "sagas-unheard" => {
             (format!("sagas?kind={subject}"), "Sagas of this kind")
         }
         "sagas-unserved" => (

@@ -237,7 +237,7 @@ async fn start(
     match databases {
         Some(databases) => {
             config.databases = databases.participants()?;
-            // The adapter for MariaDB always runs the SQL of requests.
+            // The adapter for MariaDB runs the SQL of requests by default.
             if databases.engine() == Engine::Postgres {
                 config.participant_args.push("--allow-sql".into());
             }

@@ -232,7 +232,7 @@ impl<B: Broker> Publisher<B> {
                 };
                 let waits_for: Arc<str> = format!(
                     "an operator: it is unknown whether the broker has a batch of {} messages: {why}. \
-                     `settle` decides the whole batch: `--as committed` publishes it again, and `--as aborted` does not",
+                     `settle` decides the whole batch: `--as undelivered` publishes it again, and `--as delivered` does not",
                     members.len()
                 )
                 .into();

@@ -191,6 +191,7 @@ impl Courier {
         let (at, mut narrowed) = (self.at.clone(), BTreeSet::new());
         let mut range = Range::all(&at, State::Waiting);
         while let Some(rows) = next_of(table, &mut range, &ids).await? {
+            table.check_journal().await?;
             for row in &rows {
                 self.send_row(row, taken, &mut narrowed);
             }

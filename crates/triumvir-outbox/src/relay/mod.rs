@@ -64,6 +64,8 @@ struct Relay<T> {
     /// When the courier reads the table next, and when to look for rows whose time has come.
     next_read: Instant,
     next_wake: Instant,
+    /// When the journal's number may next be raised for webhooks, and whether some were delivered since the last time.
+    raise: (Instant, bool),
 }
 
 /// Relays for as long as the term lasts. If `at` is no longer a destination, only finishes its last batch, and its claim.
@@ -84,6 +86,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         ask_again: None,
         next_read: Instant::now(),
         next_wake: Instant::now(),
+        raise: (Instant::now(), false),
     };
     let Some(progress) = shared.progress.get(&at) else {
         while relay.finish().await.is_err() {
@@ -189,6 +192,7 @@ impl<T: Table> Relay<T> {
         if let Some(cause) = self.progress().outage.clone() {
             return Err(format!("its broker takes no messages: {cause}"));
         }
+        self.shared.table.check_journal().await?;
         let bytes: usize = rows.iter().map(|row| row.bytes).sum();
         self.limit = match bytes > PAYLOAD_BYTES_MAX / 2 {
             // The server would measure many more large rows than fit.

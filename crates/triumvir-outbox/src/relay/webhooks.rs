@@ -1,5 +1,6 @@
 //! The round of a destination whose rows go through a [courier](crate::courier).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -7,6 +8,9 @@ use triumvir_wire::document::publish::MESSAGES_MAX;
 
 use super::{Floor, Relay};
 use crate::table::{Answer, Table};
+
+/// The shortest time between two writes of the journal for webhooks.
+const RAISE_EVERY: Duration = Duration::from_secs(1);
 
 impl<T: Table> Relay<T> {
     /// Writes the answers that have come. Fails if the adapter has failed.
@@ -16,7 +20,23 @@ impl<T: Table> Relay<T> {
         };
         let (delivered, failure) = courier.record(&self.shared.table).await?;
         self.count(delivered);
+        self.raise_number(delivered > 0).await?;
         failure.map_or(Ok(()), Err)
+    }
+
+    /// Webhooks leave no trace in the journal. Without this, nobody would notice that a database has lost their confirmations.
+    async fn raise_number(&mut self, has_delivered: bool) -> Answer<()> {
+        let (next, is_due) = &mut self.raise;
+        *is_due |= has_delivered;
+        // The dump of a drained database must stay its latest state.
+        if *is_due && *next <= Instant::now() && !self.shared.is_drained.load(Ordering::Relaxed) {
+            self.writes
+                .raise_number()
+                .await
+                .map_err(|error| error.to_string())?;
+            self.raise = (Instant::now() + RAISE_EVERY, false);
+        }
+        Ok(())
     }
 
     /// Returns the time until the table is to be read again.

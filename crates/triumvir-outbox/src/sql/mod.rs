@@ -3,6 +3,7 @@
 mod changes;
 mod definitions;
 mod extended;
+mod journals;
 mod reads;
 mod words;
 
@@ -14,13 +15,11 @@ use std::time::Duration;
 
 use triumvir_adapter::database::{Dialect, Queries, TextRow};
 use triumvir_adapter::needs::{self, Lack};
-use triumvir_adapter::outbox::CLAIMS;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
 pub use self::definitions::{EXTEND_MYSQL, EXTEND_POSTGRES, MYSQL, POSTGRES};
 use self::words::{
-    MYSQL_WORDS, POSTGRES_HIDES, POSTGRES_JOURNALS, POSTGRES_POLICY, POSTGRES_WORDS,
-    POSTGRES_WRITERS, Words,
+    MYSQL_WORDS, POSTGRES_HIDES, POSTGRES_POLICY, POSTGRES_WORDS, POSTGRES_WRITERS, Words,
 };
 use crate::table::{
     Answer, Created, Entry, Filter, Group, IDS_MAX, Range, Row, State, Table, Tally,
@@ -36,6 +35,7 @@ pub struct SqlTable<Q> {
     keep: Duration,
     /// Whether the table is extended, as far as that is known.
     is_extended: Mutex<Option<bool>>,
+    journal: Option<journals::Own>,
 }
 
 impl<Q: Queries> SqlTable<Q> {
@@ -62,6 +62,7 @@ impl<Q: Queries> SqlTable<Q> {
             queries,
             keep,
             is_extended,
+            journal: None,
         }
     }
 
@@ -293,26 +294,11 @@ impl<Q: Queries> Table for SqlTable<Q> {
     }
 
     async fn claimants(&self, at: &str) -> Answer<Vec<String>> {
-        let (tables, key) = match Q::DIALECT {
-            Dialect::Postgres => {
-                let mut tables = self.query(POSTGRES_JOURNALS).await?;
-                let tables = tables.iter_mut().map(|row| text(row, 0)).collect();
-                (
-                    tables,
-                    format!("key = convert_to({}, 'UTF8')", Self::text(at)),
-                )
-            }
-            Dialect::Mysql => (
-                vec!["triumvir_participant".to_owned()],
-                format!("`key` = cast({} as binary)", Self::text(at)),
-            ),
-        };
-        let mut names = Vec::new();
-        for table in tables {
-            let query = format!("select name from {table} where part = '{CLAIMS}' and {key}");
-            names.extend(self.query(&query).await?.iter_mut().map(|row| text(row, 0)));
-        }
-        Ok(names)
+        self.names_with_claim(at).await
+    }
+
+    async fn check_journal(&self) -> Answer<()> {
+        self.find_own_journal().await
     }
 
     async fn check(&self) -> Answer<()> {

@@ -92,14 +92,24 @@ impl PreparedWorkService {
                 one.waits_for
             ));
         }
-        let word = match ended {
-            Decision::Commit => "committed",
-            Decision::Abort => "aborted",
+        if request.batch && !self.resource()?.is_in_open_batch(txn) {
+            return refuse(format!(
+                "{txn} is in no batch in doubt. It waits for {}",
+                one.waits_for
+            ));
+        }
+        let word = match (ended, request.batch) {
+            (Decision::Commit, false) => "committed",
+            (Decision::Abort, false) => "aborted",
+            (Decision::Commit, true) => "undelivered",
+            (Decision::Abort, true) => "delivered",
         };
         let action = format!("settle {txn} as {word} ({})", request.because);
         report_action(&self.context, operator, &action).await?;
         let by = format!("{} ({})", request.by, request.because);
-        self.compare(txn, ended, &format!("{word} by {by}")).await?;
+        if !request.batch {
+            self.compare(txn, ended, &format!("{word} by {by}")).await?;
+        }
         if !self.resource()?.settle(txn, ended).await {
             return refuse(format!("{txn} waits for {}: end it there", one.waits_for));
         }

@@ -29,6 +29,7 @@ pub(crate) trait AnyResource: Send + Sync {
     fn holds_journal(&self) -> bool;
     fn carrier(&self) -> Option<Arc<dyn Carrier>>;
     fn settles_in_parts(&self, txn: TxnId) -> bool;
+    fn is_in_open_batch(&self, txn: TxnId) -> bool;
     fn has_committed(&self, txn: TxnId) -> BoxFuture<'_, Result<Option<bool>, ResourceError>>;
     /// Prepares, commits, aborts, releases or cancels a branch.
     fn call(self: Arc<Self>, txn: TxnId, action: Action) -> BoxFuture<'static, (TxnId, Done)>;
@@ -99,6 +100,10 @@ impl<R: Resource> AnyResource for R {
 
     fn settles_in_parts(&self, txn: TxnId) -> bool {
         Resource::settles_in_parts(self, txn)
+    }
+
+    fn is_in_open_batch(&self, txn: TxnId) -> bool {
+        Resource::is_in_open_batch(self, txn)
     }
 
     fn carrier(&self) -> Option<Arc<dyn Carrier>> {

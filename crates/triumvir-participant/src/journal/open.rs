@@ -74,6 +74,13 @@ pub struct DataFolder {
 }
 
 impl DataFolder {
+    /// The id of its journal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn journal_id(&self) -> u128 {
+        self.disk.0
+    }
+
     /// Opens or creates the directory, and claims it for the participant and the cluster that `config`
     /// names.
     ///

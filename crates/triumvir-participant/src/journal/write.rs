@@ -164,6 +164,17 @@ impl Writes {
         synced
     }
 
+    /// Raises the number of a journal in tables, which the replicas then hear. So the cluster notices if the database later
+    /// lacks what it has committed before.
+    ///
+    /// # Errors
+    ///
+    /// See [`force`](Self::force).
+    #[doc(hidden)]
+    pub async fn raise_number(&self) -> Result<(), WriteError> {
+        self.force(Write::of(JournalEntry::Proof)).await
+    }
+
     /// Writes `write` and returns once it is on stable storage.
     ///
     /// # Errors

@@ -104,6 +104,8 @@ pub(crate) struct Reports {
     pub(crate) answers: mpsc::Receiver<v1::ParticipantFrame>,
     /// The journal's number is reported in each frame.
     pub(crate) rows: Option<Arc<Rows>>,
+    /// See [`Rows::raised`]. Each change gets a frame.
+    pub(crate) raised: watch::Receiver<()>,
 }
 
 /// The frames of a session with a replica. The first frame contains the hello message.
@@ -123,6 +125,7 @@ pub(crate) fn participant_frames(
             offer,
             answers,
             rows,
+            raised,
         } = &mut reports;
         let mut frame = v1::ParticipantFrame::default();
         if hello.is_some() {
@@ -148,6 +151,7 @@ pub(crate) fn participant_frames(
                     frame.identity = Some(identity.borrow_and_update().clone());
                 }
                 Ok(()) = offer.changed() => frame.offer.clone_from(&offer.borrow_and_update()),
+                Ok(()) = raised.changed() => {}
                 Some(answer) = answers.recv() => frame = answer,
             }
         }

@@ -263,6 +263,10 @@ async fn open(
         offer: context.carried.offer.subscribe(),
         answers,
         rows: context.rows.clone(),
+        raised: (context.rows.as_ref()).map_or_else(
+            || tokio::sync::watch::channel(()).1,
+            |rows| rows.raised.subscribe(),
+        ),
     };
     let frames = frames::participant_frames(hello, outgoing, reports);
     let session = timeout(network.connect_timeout, client.session(frames)).await??;

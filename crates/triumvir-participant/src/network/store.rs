@@ -8,8 +8,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use triumvir_wire::{ids, v1};
 
-use crate::Write;
-use crate::journal::JournalEntry;
 use crate::members::context::Context;
 
 /// How often the store's state is read.
@@ -47,7 +45,7 @@ pub(crate) fn update<T: PartialEq>(known: &watch::Sender<T>, now: T) -> bool {
 pub(crate) fn prove(context: &Context, proof: u64, to: &mpsc::Sender<v1::ParticipantFrame>) {
     let (writes, to) = (context.writes.clone(), to.clone());
     tokio::spawn(async move {
-        if writes.force(Write::of(JournalEntry::Proof)).await.is_ok() {
+        if writes.raise_number().await.is_ok() {
             let frame = v1::ParticipantFrame {
                 proof,
                 ..v1::ParticipantFrame::default()

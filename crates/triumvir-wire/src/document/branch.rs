@@ -53,6 +53,14 @@ pub fn mysql_identity(database: &str, comment: &str) -> String {
     format!("the database {database} with the mark {comment}")
 }
 
+/// What [`MYSQL_IDENTITY`] returns in the database with this `identity` for a user who may not see the adapter's table.
+#[doc(hidden)]
+#[must_use]
+pub fn mysql_hidden_identity(identity: &str) -> Option<String> {
+    let (database, _) = identity.rsplit_once(" with the mark ")?;
+    Some(format!("{database} with no table triumvir_branch"))
+}
+
 /// The statements around the work of an application in one database. Send each one by itself, in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]

@@ -257,6 +257,7 @@ pub fn kind(sagas: &Sagas, name: &str, kind: &Kind, now: u64) -> v1::SagaKind {
         unheard: kind.unheard as u64,
         unserved: 0,
         blocked: String::new(),
+        held_by: String::new(),
         on_disk: kind.parked as u64,
         unclaimed_millis: next
             .map(|saga| now.saturating_sub(saga.step.due))

@@ -68,6 +68,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("docs/use/drivers-go.md", &["test(languages::go_with_postgres)"]),
     ("docs/use/drivers-node.md", &["test(languages::node_with_postgres)"]),
     ("docs/use/drivers-python.md", &["test(python::the_package_for_python)"]),
+    ("docs/use/fastapi.md", &["test(python::the_package_for_python)"]),
     ("docs/use/receiving.md", &["test(python::the_package_for_python)"]),
     ("docs/use/development.md", &[README]),
     ("docs/use/outbox.md", &[README]),

@@ -11,9 +11,6 @@ use crate::tidy::RELEASED_PAGES;
 
 pub(super) const PATH: &str = "docs/README.md";
 
-/// The pages beside this one stand below it in the table of contents.
-const ERRORS: &str = "docs/errors/README.md";
-
 pub(super) struct Index {
     /// Relative to the root.
     pub(super) pages: Vec<PathBuf>,
@@ -38,24 +35,8 @@ impl Index {
         for line in fs::read_to_string(root().join(PATH))?.lines() {
             if let Some(part) = line.strip_prefix("## ") {
                 index.summary += &format!("\n# {part}\n\n");
-            } else if let Some((title, rest)) = line
-                .strip_prefix("- [")
-                .and_then(|item| item.split_once("]("))
-            {
-                let page = resolve(Path::new(PATH), rest.split(')').next().unwrap_or_default());
-                index.add("- ", title, page.clone());
-                let is_below = |other: &&PathBuf| {
-                    page == Path::new(ERRORS) && **other != page && other.parent() == page.parent()
-                };
-                for error in all.iter().filter(is_below) {
-                    let text = fs::read_to_string(root().join(error))?;
-                    let title = text.lines().next().and_then(|line| line.strip_prefix("# "));
-                    index.add(
-                        "  - ",
-                        title.context("an error's page has no title")?,
-                        error.clone(),
-                    );
-                }
+            } else if line.starts_with("- [") {
+                index.add_entry(line, &all)?;
             }
         }
         // The pages under former names only point to their successors.
@@ -67,6 +48,36 @@ impl Index {
         });
         ensure!(all.is_empty(), "{PATH} does not list {all:?}");
         Ok(index)
+    }
+
+    /// The first link of a `line` is an entry, and the others stand below it. So do the pages beside the index of a directory.
+    fn add_entry(&mut self, line: &str, all: &[PathBuf]) -> anyhow::Result<()> {
+        let links = line.split('[').filter_map(|rest| {
+            let (title, rest) = rest.split_once("](")?;
+            Some((title, resolve(Path::new(PATH), rest.split(')').next()?)))
+        });
+        for (at, (title, page)) in links.enumerate() {
+            ensure!(
+                !self.pages.contains(&page),
+                "{PATH} lists {} twice",
+                page.display()
+            );
+            self.add(if at == 0 { "- " } else { "  - " }, title, page.clone());
+            let is_index = page.starts_with("docs") && page.ends_with("README.md");
+            let is_below =
+                |other: &&PathBuf| is_index && **other != page && other.parent() == page.parent();
+            for other in all.iter().filter(is_below) {
+                let text = fs::read_to_string(root().join(other))?;
+                let title = text.lines().next().and_then(|line| line.strip_prefix("# "));
+                let title = title.with_context(|| format!("{} has no title", other.display()))?;
+                self.add(
+                    if at == 0 { "  - " } else { "    - " },
+                    title,
+                    other.clone(),
+                );
+            }
+        }
+        Ok(())
     }
 
     fn add(&mut self, mark: &str, title: &str, page: PathBuf) {

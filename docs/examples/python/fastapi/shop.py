@@ -10,7 +10,7 @@ from sqlalchemy import create_engine
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
-from triumvir import Conflict, Triumvir, Unavailable
+from triumvir import Conflict, Transaction, Triumvir, Unavailable
 
 
 class Base(DeclarativeBase):
@@ -40,10 +40,18 @@ async def admit() -> AsyncIterator[None]:
         yield
 
 
-def get_db(_: Annotated[None, Depends(admit, scope="function")]) -> Iterator[Session]:
+def begin(_: Annotated[None, Depends(admit, scope="function")]) -> Iterator[tuple[Transaction, Session]]:
     with triumvir.begin() as transaction, transaction.at("orders") as orders, transaction.at("stock") as stock:
         with Session(binds={Order: orders, Item: stock}) as session:
-            yield session
+            yield transaction, session
+
+
+async def get_db(
+    begun: Annotated[tuple[Transaction, Session], Depends(begin, scope="function")],
+) -> AsyncIterator[Session]:
+    transaction, session = begun
+    with transaction.in_context():
+        yield session
 
 
 SessionDep = Annotated[Session, Depends(get_db, scope="function")]

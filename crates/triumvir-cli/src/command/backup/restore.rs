@@ -184,7 +184,7 @@ fn given_up(state: &LastState, args: &Args) -> String {
          unknown (expired, TV0004)\n  \
            sagas            open ones ({}) are stuck until you retry them. Any that started later are lost, perhaps \
          half done: find them in your data\n  \
-           revocations      later ones are forgotten: repeat them as soon as the new replica runs\n  \
+           revocations      hosted adapters repeat later ones. Without any, repeat them as soon as the new replica runs\n  \
            new ids          for {}, only the cluster makes valid ones (see --ids-ahead)\n\
          If the other replicas are only unreachable, stop here and repair the network.",
         view::plain(&state.cluster),

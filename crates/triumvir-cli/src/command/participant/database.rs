@@ -81,6 +81,7 @@ pub(super) fn start_copy<S: JournalServer, A: Command + Queries, E: std::error::
     let journal = journal.map_err(|error| Failure::usage(error.to_string()))?;
     let outbox = outbox::config(&around.settings.participant, &around.outbox)?;
     around.settings.survives = outbox::survives;
+    let is_dev = around.settings.dev.is_some();
     let build = move |Term {
                           config,
                           folder,
@@ -92,6 +93,7 @@ pub(super) fn start_copy<S: JournalServer, A: Command + Queries, E: std::error::
             folder,
             adapter.clone(),
             (&outbox, around.outbox.keep),
+            is_dev,
         )?;
         Ok(around.services.add_to(builder.serve(adapter.service())))
     };

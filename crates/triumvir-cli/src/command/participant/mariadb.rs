@@ -23,7 +23,7 @@ pub(crate) const HELP: &str = "\
 An application prepares an XA transaction on its own connection, or the commit request
 contains the SQL for this database. This process votes, and then commits or rolls back.
 Everybody who may commit transactions can change the database with the rights of the user
-in --url.
+in --url, unless you add --allow-sql=false.
 
 Example:
   triumvir participant mariadb --name stock --url mysql://app@db1/stock --journal database
@@ -58,6 +58,7 @@ pub(crate) struct MariadbExtra {
     #[serde(with = "humantime_serde")]
     outbox_keep: Duration,
     outbox_only: bool,
+    allow_sql: bool,
     #[serde(with = "humantime_serde")]
     takeover_after: Duration,
     connections: usize,
@@ -83,6 +84,7 @@ impl Default for MariadbExtra {
             outbox: Vec::new(),
             outbox_keep: Duration::ZERO,
             outbox_only: false,
+            allow_sql: true,
             takeover_after: copies::TAKEOVER_AFTER,
             url,
             connections,
@@ -159,6 +161,7 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
     key("url", Kind::Text, "URL", "The database: mysql://USER@HOST/DATABASE, or file:PATH of a file with the URL. With --journal database, that file is reloaded when it changes [required]"),
+    key("allow_sql", Kind::Switch, "BOOL", "Run the SQL statements that commit requests contain"),
     key("connections", Kind::Number, "N", "How many transactions run SQL at the same time. The adapter opens up to three times as many connections"),
     key("call_timeout", Kind::Time, "TIME", "The timeout for one SQL statement"),
     key("orphan_after", Kind::Time, "TIME", "How long a prepared transaction waits for its commit request before it is rolled back"),
@@ -174,9 +177,18 @@ pub(crate) async fn run(settings: &Args, output: &Output) -> anyhow::Result<Exit
         settings,
         output,
         |config, folder, extra| {
-            Mariadb::start_with(config, folder, &extra.database(), extra.orphan_after)
+            let started =
+                Mariadb::start_with(config, folder, &extra.database(), extra.orphan_after);
+            started.map(|adapter| adapter.allowing_sql(extra.allow_sql))
         },
-        |around, extra| start_copy(around, extra.database(), extra.orphan_after),
+        |around, extra| {
+            start_copy(
+                around,
+                extra.database(),
+                extra.orphan_after,
+                extra.allow_sql,
+            )
+        },
     )
     .await
 }
@@ -190,13 +202,15 @@ pub(crate) fn start_copy(
     around: Surroundings,
     database: MariadbConfig,
     orphan_after: Duration,
+    allow_sql: bool,
 ) -> anyhow::Result<copies::Running> {
     check_connections(database.connections)?;
     let journal = Mariadb::journal(&around.settings.participant.name, &database);
     let (has_outbox, is_only) = (!around.outbox.is_empty(), around.outbox.is_only);
     let journal = journal.map(|journal| journal.with_outbox(has_outbox, is_only));
     database::start_copy(around, journal, move |config, folder, facts| {
-        Mariadb::in_term(config, folder, facts, &database, orphan_after)
+        let started = Mariadb::in_term(config, folder, facts, &database, orphan_after);
+        started.map(|adapter| adapter.allowing_sql(allow_sql))
     })
 }
 

@@ -97,8 +97,13 @@ pub(super) fn builder<A: Command + Queries>(
     folder: DataFolder,
     adapter: A,
     (outbox, keep): (&OutboxConfig, Duration),
+    is_dev: bool,
 ) -> Result<Builder<impl Resource + use<A>>, String> {
-    let table = SqlTable::new(adapter.clone(), keep);
+    let mut table = SqlTable::new(adapter.clone(), keep);
+    // Tests empty the databases of a development cluster.
+    if !is_dev {
+        table = table.beside_journal(&config.name, folder.journal_id());
+    }
     let outbox = OutboxConfig {
         cannot_prepare: adapter.cannot_prepare(),
         ..outbox.clone()

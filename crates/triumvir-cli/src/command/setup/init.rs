@@ -50,7 +50,7 @@ pub(crate) struct Args {
     cluster: Option<String>,
     #[command(flatten)]
     participants: Participants,
-    /// Let PostgreSQL's adapters run the SQL statements that commit requests contain
+    /// Let the adapters of databases run the SQL statements that commit requests contain
     #[arg(long)]
     allow_sql: bool,
     #[command(flatten)]
@@ -148,8 +148,9 @@ metrics_listen = "{any}:{metrics}"
 log_format = "json"
 
 [adapters]
-# Whether clients may send SQL for PostgreSQL, which runs with the rights of the role in the URL.
+# Whether clients may send SQL for PostgreSQL, and for MariaDB and MySQL. It runs with the rights of the role in the URL.
 allow_sql = {allow_sql}
+allow_mysql_sql = {allow_sql}
 "#
     ))
 }

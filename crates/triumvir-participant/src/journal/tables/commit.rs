@@ -44,6 +44,8 @@ pub(super) struct Commit {
     pub(super) number: u64,
     /// Whether it stores a registration.
     pub(super) registers: bool,
+    /// Whether it raises the number without the end of a branch, whose answer would tell the replicas.
+    pub(super) proves: bool,
     /// The horizon, if it stores one.
     pub(super) horizon: Option<Horizon>,
 }
@@ -152,6 +154,7 @@ impl Writing {
             changes,
             number,
             registers,
+            proves,
             horizon,
         }
     }

@@ -13,6 +13,8 @@ use crate::network::replicas::applies_to;
 const PLACE: &str = "place";
 const SINCE: &str = "since";
 const DAMAGE: &str = "damage";
+/// The bound of the cluster's last restore in 16 bytes, and then a message `Revocations`.
+const REVOCATIONS: &str = "revocations";
 
 /// What identifies a journal.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -39,12 +41,19 @@ pub struct Header {
     pub damage: Option<String>,
     /// What the holder has written last to show that it can write.
     pub holder: Option<Vec<u8>>,
+    /// The revocations that a holder has last known, and the bound of the last restore of the cluster before that.
+    #[doc(hidden)]
+    pub revocations: Option<(Horizon, v1::Revocations)>,
     replicas: Option<v1::ReplicaDirectory>,
 }
 
 impl Header {
     /// The parts of the state that [`of`](Self::of) reads.
     pub const PARTS: [&str; 3] = [OWN, MARKS_NAME, REPLICAS_NAME];
+
+    /// The part and the key of the row whose value is [`id`](Self::id), in 16 bytes with the highest first.
+    #[doc(hidden)]
+    pub const ID_ROW: (&str, &str) = (OWN, rows::DISK);
 
     /// The header of what is `stored`. Of a branch, only the columns `txn`, `ended` and `seen` are read.
     #[must_use]
@@ -76,6 +85,11 @@ impl Header {
             since_millis: text(SINCE).and_then(|millis| millis.parse().ok()),
             damage: text(DAMAGE),
             holder: stored.own(HOLDER).map(<[u8]>::to_vec),
+            revocations: stored.own(REVOCATIONS).and_then(|bytes| {
+                let (restored, list) = bytes.split_first_chunk()?;
+                let restored = Horizon(TxnId::from_u128(u128::from_be_bytes(*restored)));
+                Some((restored, v1::Revocations::decode(list).ok()?))
+            }),
             replicas: value(REPLICAS_NAME, "")
                 .and_then(|bytes| v1::ReplicaDirectory::decode(bytes).ok()),
         }
@@ -97,6 +111,21 @@ impl Header {
             put_state: vec![rows::own(PLACE, place), rows::own(SINCE, since)],
             ..Changes::default()
         })
+    }
+
+    /// The write that sets [`revocations`](Self::revocations).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn put_revocations(restored: Horizon, list: &v1::Revocations) -> Changes {
+        let value = [
+            &restored.0.as_u128().to_be_bytes()[..],
+            &list.encode_to_vec(),
+        ]
+        .concat();
+        Changes {
+            put_state: vec![rows::own(REVOCATIONS, value)],
+            ..Changes::default()
+        }
     }
 
     /// The write that sets [`damage`](Self::damage).

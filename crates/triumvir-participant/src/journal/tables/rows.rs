@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use futures::channel::oneshot;
 use prost::Message as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use triumvir_protocol::{Branch, HorizonNotice, LogMark, TxnId};
 use triumvir_storage::{Database, Remote, Row, StorageError, WriteBatch};
 use triumvir_wire::stored::decode_branch;
@@ -52,6 +52,8 @@ pub(crate) struct Rows {
     pub(crate) registers_first: bool,
     /// The journal's number, as far as it is durable. Each ended row and each registration raises it.
     number: AtomicU64,
+    /// Changes when a write has only been made to raise the number.
+    pub(crate) raised: watch::Sender<()>,
     /// Whether the journal has [`CARRIED_FORMAT`], as far as that is durable.
     has_carried_votes: AtomicBool,
     /// What is durable.
@@ -92,6 +94,7 @@ impl Rows {
             before_write: tables.before_write,
             registers_first: tables.registers_first,
             number: AtomicU64::new(stored.number()),
+            raised: watch::Sender::default(),
             has_carried_votes: AtomicBool::new(
                 stored.own(FORMAT) == Some(CARRIED_FORMAT.as_bytes()),
             ),
@@ -230,6 +233,9 @@ impl Remote for Rows {
         self.number.store(commit.number, Ordering::Release);
         self.has_carried_votes.fetch_or(carries, Ordering::AcqRel);
         lock(&self.known).update(put, &deleted);
+        if commit.proves {
+            self.raised.send_replace(());
+        }
         if commit.registers {
             let _ = self.jobs.send(Job::Registered);
         }

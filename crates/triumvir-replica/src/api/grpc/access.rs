@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
 use triumvir_protocol::{Record, Revocation, Revoked};
-use triumvir_transport::{Origin, Serial};
+use triumvir_transport::{Origin, Role, Serial};
 use triumvir_wire::v1::access_client::AccessClient;
 use triumvir_wire::v1::access_server::Access;
 use triumvir_wire::versions::REVOCATION_LEVEL;
@@ -47,6 +47,17 @@ impl AccessService {
         if !request.allow && is_own(&call.origin, &revoked) {
             let detail = "you would shut yourself out: let another operator revoke this";
             return Err(ApiError::new(Code::Malformed, detail));
+        }
+        if request.allow
+            && call
+                .origin
+                .identity()
+                .is_some_and(|caller| caller.role() == Role::Replica)
+        {
+            return Err(ApiError::new(
+                Code::NotPermitted,
+                "only an operator may take a revocation back",
+            ));
         }
         shared.await_level(REVOCATION_LEVEL, "revocations").await?;
         let local = || self.change_here(&call.origin, &revoked, &request);

@@ -59,7 +59,9 @@ fn statements(participant: Participant) -> v1::BranchStatements {
         ..
     } = participant;
     let payload = part.map(|part| json!({"prepared": part["prepared"]}).to_string());
-    let (identity_query, identity) = identity.map(|it| (it.query, it.value)).unwrap_or_default();
+    let (identity_query, identity, hidden) = identity
+        .map(|it| (it.query, it.value, it.hidden))
+        .unwrap_or_default();
     v1::BranchStatements {
         name,
         kind,
@@ -70,6 +72,7 @@ fn statements(participant: Participant) -> v1::BranchStatements {
         payload: payload.unwrap_or_default().into(),
         identity_query,
         identity,
+        identity_hidden: hidden.unwrap_or_default(),
         carried,
         not_carried: not_carried.unwrap_or_default(),
     }

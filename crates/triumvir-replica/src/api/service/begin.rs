@@ -62,6 +62,9 @@ pub(crate) struct Identity {
     pub(crate) query: String,
     /// What the query returns there.
     pub(crate) value: String,
+    /// See [`branch::mysql_hidden_identity`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hidden: Option<String>,
 }
 
 fn as_text<S: serde::Serializer>(txn: &TxnId, serializer: S) -> Result<S::Ok, S::Error> {
@@ -125,7 +128,10 @@ impl Service {
     /// all of `names`.
     async fn directory(&self, names: &[String]) -> Arc<Directory> {
         let mut view = self.shared.view.clone();
-        let all = |view: &View| names.iter().all(|name| view.directory.kind(name).is_some());
+        // A test server has all its participants before it tells its address.
+        let is_test = self.shared.clock.can_skip();
+        let all =
+            |view: &View| is_test || names.iter().all(|name| view.directory.kind(name).is_some());
         // A participant that is unknown after this time does not exist.
         let _ = timeout_at(
             Instant::from_std(self.shared.started) + CATCH_UP,
@@ -183,9 +189,11 @@ fn branch_at(
     };
     Participant {
         part: pieces.map(|pieces| json!({"at": name, "prepared": pieces})),
-        identity: query
-            .zip(identity)
-            .map(|(query, value)| Identity { query, value }),
+        identity: query.zip(identity).map(|(query, value)| Identity {
+            query,
+            hidden: branch::mysql_hidden_identity(&value),
+            value,
+        }),
         name,
         kind: kind.name.to_string(),
         prepare,

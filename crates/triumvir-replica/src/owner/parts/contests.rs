@@ -52,10 +52,9 @@ impl Contests {
             || drains::is_drained(cx.decisions, cx.sessions, participant, &call.name);
         // Such a copy asks every two seconds, and the holder need not write each time.
         let is_refused = answer.lacks.is_some() && !call.replaces;
-        self.last += 1;
         if is_refused && cx.sessions.is_up(participant) {
             answer.holder = Some(known.address.to_string());
-        } else if cx.sessions.ask_proof(participant, self.last) {
+        } else if self.ask_proof(cx, participant) {
             return self.waiting.push(Waiting {
                 participant,
                 number: self.last,
@@ -65,6 +64,12 @@ impl Contests {
             });
         }
         let _ = call.reply.send(answer);
+    }
+
+    /// Asks the holder to raise the number of its journal. False if none is connected that would.
+    pub(super) fn ask_proof(&mut self, cx: &mut Context<'_>, participant: ParticipantId) -> bool {
+        self.last += 1;
+        cx.sessions.ask_proof(participant, self.last)
     }
 
     /// The holder has written after it got the request with this `number`.

@@ -100,7 +100,13 @@ impl JournalOrders {
         }
         let known = cx.decisions.participant(&copy.name);
         let disk = known.map(|id| cx.decisions.participants()[&id].disk.0);
+        let all = cx
+            .decisions
+            .participants()
+            .values()
+            .filter(|one| *one.name == copy.name);
         let standing = v1::Standing {
+            disks: all.map(|one| ids::number_bytes(one.disk.0)).collect(),
             disk: disk.map(ids::number_bytes).unwrap_or_default(),
             restoring: concerns::is_restore_unfinished(cx.decisions),
             mark: cx.decisions.mark().map(Into::into),

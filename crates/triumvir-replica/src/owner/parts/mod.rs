@@ -19,6 +19,7 @@ pub(super) mod removals;
 pub(super) mod restores;
 pub(super) mod sagas;
 pub(super) mod unclaimed;
+pub(super) mod unseen_work;
 
 /// All parts of the owner.
 #[derive(Default)]
@@ -37,6 +38,7 @@ pub(super) struct OwnerParts {
     pub(super) lineage: lineage::Lineage,
     pub(super) sagas: sagas::Sagas,
     pub(super) contests: contests::Contests,
+    pub(super) unseen_work: unseen_work::UnseenWork,
     pub(super) journal_orders: journal_orders::JournalOrders,
 }
 

@@ -362,6 +362,7 @@ impl Owner {
         self.park_some();
         self.purge_erased();
         let (parts, cx) = &mut self.parts();
+        parts.unseen_work.on_tick(cx, &mut parts.contests);
         parts
             .restores
             .resume_calls(cx, &mut parts.audit, &parts.registrations);

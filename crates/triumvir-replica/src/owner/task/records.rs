@@ -117,6 +117,7 @@ impl Owner {
         if let Record::Failed(failed) = &record {
             self.activity.failed(failed);
         }
+        self.parts.unseen_work.note(&self.decisions, &record);
         let effect = self.apply_to_state(index, record);
         self.observe(index);
         match effect {

@@ -40,7 +40,7 @@ pub(super) fn recipe(
         &around.outbox,
     )?;
     let settings = format!("{own:?} {} {:?}", config.listen, around.outbox);
-    let (adapter, name) = (adapter(&url, database, own.clone())?, name.to_owned());
+    let (adapter, name) = (adapter(&url, own.clone())?, name.to_owned());
     let start = move |around, url: &str| {
         adapter(around, url).map_err(|error| Failure::of(&error).next(advice(&name)).into())
     };
@@ -99,7 +99,7 @@ pub(super) fn check_ports(
 }
 
 /// The adapter for the kind of database that `url` names.
-fn adapter(url: &str, database: &Database, own: Adapters) -> Result<Start, Failure> {
+fn adapter(url: &str, own: Adapters) -> Result<Start, Failure> {
     match url.split_once("://").map(|(scheme, _)| scheme) {
         Some("postgres" | "postgresql") => Ok(Arc::new(move |around, url: &str| {
             let database = PostgresConfig {
@@ -112,9 +112,6 @@ fn adapter(url: &str, database: &Database, own: Adapters) -> Result<Start, Failu
             };
             postgres::start_copy(around, database)
         })),
-        Some("mysql" | "mariadb") if database.allow_sql == Some(false) => Err(Failure::usage(
-            "allow_sql cannot be false: the adapter of MariaDB and MySQL always runs SQL",
-        )),
         #[cfg(feature = "mariadb")]
         Some("mysql" | "mariadb") => {
             mariadb::check_connections(own.connections)?;
@@ -124,7 +121,7 @@ fn adapter(url: &str, database: &Database, own: Adapters) -> Result<Start, Failu
                     connections: own.connections,
                     call_timeout: own.call_timeout,
                 };
-                mariadb::start_copy(around, database, own.orphan_after)
+                mariadb::start_copy(around, database, own.orphan_after, own.allow_mysql_sql)
             }))
         }
         #[cfg(not(feature = "mariadb"))]

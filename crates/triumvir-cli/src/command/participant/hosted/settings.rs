@@ -23,7 +23,8 @@ pub(crate) const KEYS: &[Key] = &[
     key("database", Kind::Databases, "NAME=URL", "A database that takes part as the participant NAME: postgres://ROLE@HOST/DATABASE, mysql://USER@HOST/DATABASE, or file:PATH of a file with the URL. Repeat it for each database, and give all replicas the same ones [variables: TRIUMVIR_DATABASE_NAME]"),
     key("outbox", Kind::Lists, "NAME=LIST", "Relay the rows of the table triumvir_outbox in the database NAME to these destinations, such as orders=events,saga.order. Each is the name of a broker's participant, or saga.KIND. Repeat it for each database, or separate them by semicolons"),
     key("adapters.tls", Kind::Path, "DIR", "The directory that has participant-NAME, for each database with a certificate of its own [default: that of --tls, or the one above it]"),
-    key("adapters.allow_sql", Kind::Switch, "BOOL", "PostgreSQL: run the SQL statements that commit requests contain. MariaDB and MySQL always do"),
+    key("adapters.allow_sql", Kind::Switch, "BOOL", "PostgreSQL: run the SQL statements that commit requests contain"),
+    key("adapters.allow_mysql_sql", Kind::Switch, "BOOL", "The same for MariaDB and MySQL. In the table of one database, the key is allow_sql"),
     key("adapters.connections", Kind::Number, "N", "The size of each pool of connections to a database"),
     key("adapters.call_timeout", Kind::Time, "TIME", "The timeout for an adapter's statements"),
     key("adapters.orphan_after", Kind::Time, "TIME", "How long a prepared transaction waits for its commit request before it is rolled back"),
@@ -45,6 +46,7 @@ pub(crate) const KEYS: &[Key] = &[
 pub(crate) struct Adapters {
     pub(super) tls: Option<PathBuf>,
     pub(super) allow_sql: bool,
+    pub(super) allow_mysql_sql: bool,
     pub(super) connections: usize,
     #[serde(with = "humantime_serde")]
     pub(super) call_timeout: Duration,
@@ -65,6 +67,8 @@ impl Default for Adapters {
         Self {
             tls: None,
             allow_sql: database.allow_sql,
+            // Released programs rely on this.
+            allow_mysql_sql: true,
             connections: database.connections,
             call_timeout: database.call_timeout,
             orphan_after: database.orphan_after,
@@ -101,7 +105,7 @@ pub(crate) struct Database {
     pub(super) url_file: Option<PathBuf>,
     pub(super) port: Option<u16>,
     pub(super) tls: Option<PathBuf>,
-    pub(super) allow_sql: Option<bool>,
+    allow_sql: Option<bool>,
     connections: Option<usize>,
     #[serde(with = "humantime_serde")]
     call_timeout: Option<Duration>,
@@ -152,6 +156,7 @@ impl Database {
         let own = Adapters {
             tls: self.tls.clone().or_else(|| defaults.tls.clone()),
             allow_sql: self.allow_sql.unwrap_or(defaults.allow_sql),
+            allow_mysql_sql: self.allow_sql.unwrap_or(defaults.allow_mysql_sql),
             connections: self.connections.unwrap_or(defaults.connections),
             call_timeout: self.call_timeout.unwrap_or(defaults.call_timeout),
             orphan_after: self.orphan_after.unwrap_or(defaults.orphan_after),

@@ -5,6 +5,7 @@ mod admission;
 mod clock;
 mod ends;
 mod leases;
+mod losses;
 mod offers;
 mod plans;
 mod quarantine;
@@ -157,6 +158,10 @@ impl Sagas {
         let kinds = table.kinds().iter().map(|(name, kind)| v1::SagaKind {
             unserved: self.plans.count_unserved(cx, name),
             blocked: self.plans.blocked(cx, name).unwrap_or_default(),
+            held_by: losses::holding(cx, name)
+                .as_deref()
+                .unwrap_or_default()
+                .to_owned(),
             ..sagas::kind(table, name, kind, now)
         });
         kinds.collect()

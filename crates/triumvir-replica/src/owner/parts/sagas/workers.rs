@@ -13,7 +13,7 @@ use super::offers::{Found, find};
 use super::plans::{Plans, why_not};
 use super::quarantine::Quarantine;
 use super::throttle::Throttle;
-use super::{WAITERS_MAX, has_plan_level};
+use super::{WAITERS_MAX, has_plan_level, losses};
 use crate::owner::context::Context;
 use crate::state::sagas::{Wanted, WorkerCall};
 
@@ -155,15 +155,17 @@ impl Workers {
         plans: &Plans,
     ) -> Vec<(SagaRecord, Assigned)> {
         self.quarantine.sweep(|txn| !cx.decisions.is_undecided(txn));
-        let mut claims = Vec::new();
+        let (mut claims, is_behind) = (Vec::new(), losses::database_behind(cx).is_some());
+        let is_held = |worker: &Worker| is_behind && losses::is_affected(&worker.plan);
         for (found, call) in std::mem::take(&mut self.followed) {
-            if is_free(cx, &self.throttle, &call.worker, &found) {
+            if !is_held(&call.worker) && is_free(cx, &self.throttle, &call.worker, &found) {
                 claims.push(self.claim(cx, found, call));
             }
         }
         // The longest wait wins. In a fixed order, broken code could take every attempt from the code that replaces it.
         let mut idle = std::mem::take(&mut self.idle);
-        let mut queues: Vec<_> = idle.values_mut().collect();
+        let free = idle.iter_mut().filter(|(worker, _)| !is_held(worker));
+        let mut queues: Vec<_> = free.map(|(_, calls)| calls).collect();
         queues.sort_by_key(|calls| calls.front().map(|call| call.since));
         for calls in queues {
             let mut at = 0;
