@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hosts
 from hosts import SERVERS, sql
-from main import INSTALL, OPERATOR, ROLL_OUT, SETTINGS, blocks, machines
+from main import INSTALL, OPERATOR, ROLL_OUT, SETTINGS, blocks, machines, wait_healthy
 
 RATE = 100
 SAMPLE_SECONDS = 30
@@ -52,7 +52,7 @@ def endure(desk, time):
     for host in everyone:
         # The stand-in for systemd reads no drop-in files.
         host("sed -i '/^ExecStart=/s/$/ --allow-chaos/' /lib/systemd/system/triumvir.service; systemctl restart triumvir")
-    hosts.wait("the cluster", lambda: desk(OPERATOR + "triumvir cluster status", status=None).count("up 3/3") == 3)
+    wait_healthy(desk)
     line = (
         f"triumvir chaos --at orders --at stock --other events=events.toml --outbox orders=events,saga.chaos "
         f"--outbox-url postgres://app:PASSWORD@{SERVERS}/orders --rate {RATE} --for {time} --folder report"
