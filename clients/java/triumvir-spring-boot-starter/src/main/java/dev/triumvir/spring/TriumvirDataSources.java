@@ -183,8 +183,17 @@ public final class TriumvirDataSources {
                     && connection.equals(holder.getConnectionHandle().getConnection());
         }
 
+        /** A supplier may throw while no name is set. */
+        private String currentOrNull() {
+            try {
+                return currentName.get();
+            } catch (RuntimeException e) {
+                return null;
+            }
+        }
+
         private void refuseOtherThan(String name) throws SQLException {
-            String current = determineCurrentLookupKey();
+            String current = currentOrNull();
             if (current != null && !current.equals(name)) {
                 Narayana.doom();
                 throw new SQLException(

@@ -2,6 +2,7 @@ package dev.triumvir.spring;
 
 import static dev.triumvir.spring.Servers.having;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
@@ -12,6 +13,7 @@ import dev.triumvir.spring.internal.pools.JmsPool;
 import dev.triumvir.spring.internal.pools.Shutdown;
 import dev.triumvir.spring.internal.support.Narayana;
 import jakarta.jms.ConnectionFactory;
+import jakarta.jms.MessageListener;
 import jakarta.jms.XAConnectionFactory;
 import jakarta.transaction.Status;
 import java.time.Duration;
@@ -24,15 +26,17 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.stream.Stream;
 import org.apache.activemq.ActiveMQXAConnectionFactory;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.source.MapConfigurationPropertySource;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jms.JmsException;
@@ -90,28 +94,57 @@ class MessagesTest {
         }
 
         @Test
-        void aSessionThatIsOlderThanTheTransactionIsRefused() throws Exception {
-            ConnectionFactory factory = super.jms.getConnectionFactory();
-            try (var connection = factory.createConnection();
-                    var session = connection.createSession();
-                    var context = factory.createContext()) {
-                var queue = session.createQueue("older");
-                var producer = session.createProducer(queue);
-                context.createProducer().send(queue, "outside");
-                List<ThrowingCallable> mistakes = List.of(
-                        () -> producer.send(session.createTextMessage("inside")),
-                        () -> session.createConsumer(queue).receiveNoWait(),
-                        () -> context.createProducer().setPriority(5).send(queue, "inside"));
-                for (ThrowingCallable mistake : mistakes) {
-                    assertThatThrownBy(() -> super.shop.transactions.required(
-                                    () -> assertThatThrownBy(mistake).hasMessageContaining("opened before")))
-                            .isInstanceOf(UnexpectedRollbackException.class);
-                }
-                try (var unused = factory.createContext()) {
+        @ExtendWith(OutputCaptureExtension.class)
+        void anOlderSessionStaysOutsideWithOneWarning(CapturedOutput output) {
+            super.withPool(Duration.ofMinutes(3), pool -> {
+                try (var connection = pool.createConnection();
+                        var session = connection.createSession();
+                        var context = pool.createContext();
+                        var unused = pool.createContext()) {
+                    var queue = session.createQueue("older");
+                    var producer = session.createProducer(queue);
+                    var message = session.createTextMessage("session");
+                    context.createProducer().send(queue, "outside");
                     super.shop.transactions.required(() -> unused.createProducer().send(queue, "enlisted"));
+                    assertThat(output).doesNotContain("opened before");
+                    assertThatThrownBy(() -> super.shop.transactions.required(() -> {
+                                context.createProducer().setPriority(4).send(queue, "context");
+                                assertThat(output).contains("opened before");
+                                assertThatCode(() -> producer.send(message)).doesNotThrowAnyException();
+                                throw new Cancelled();
+                            }))
+                            .isInstanceOf(Cancelled.class);
                 }
+                assertThat(Servers.artemis().drain("older"))
+                        .containsExactlyInAnyOrder("outside", "enlisted", "context", "session");
+            });
+            assertThat(output).containsOnlyOnce("opened before");
+        }
+
+        @Test
+        void aListenerWithoutTheTransactionManagerSendsFromATransaction() throws Exception {
+            int number = Servers.nextNumber();
+            var handled = new CompletableFuture<Throwable>();
+            var container = new DefaultMessageListenerContainer();
+            container.setConnectionFactory(super.jms.getConnectionFactory());
+            container.setDestinationName("unmanaged");
+            MessageListener listener = message -> handled.complete(
+                    catchThrowable(() -> super.shop.transactions.required(() -> {
+                        super.shop.place(number);
+                        super.jms.convertAndSend("answers", "placed");
+                    })));
+            container.setMessageListener(listener);
+            container.afterPropertiesSet();
+            container.start();
+            try {
+                Servers.artemis().send("unmanaged", "order");
+                Await.until("the delivery", handled::isDone);
+            } finally {
+                container.shutdown();
             }
-            assertThat(Servers.artemis().drain("older")).containsExactly("outside", "enlisted");
+            assertThat(handled.join()).isNull();
+            assertThat(having(number)).hasSize(2);
+            assertThat(Servers.artemis().drain("answers")).containsExactly("placed");
         }
     }
 

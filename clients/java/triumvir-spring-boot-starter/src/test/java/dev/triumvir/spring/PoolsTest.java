@@ -15,6 +15,7 @@ import java.sql.SQLException;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicReference;
@@ -171,6 +172,22 @@ class PoolsTest {
                 shop.transactions.requiresNew(() -> shop.orders.execute("select 1"));
             });
             assertThat(having(number)).hasSize(2);
+        }
+    }
+
+    @Test
+    void aTemplateKeepsItsTenantWhileTheSupplierThrows() throws SQLException {
+        try (Shop shop = Shop.builder().unset("spring.datasource").with(Tenants.class).start()) {
+            TriumvirDataSources tenants = shop.context.getBean(TriumvirDataSources.class);
+            tenants.add("acme", Servers.orders().url("orders"), Servers.orders().user(), null);
+            var current = new AtomicReference<>("acme");
+            var orders = new JdbcTemplate(tenants.router(() -> Objects.requireNonNull(current.get())));
+            shop.transactions.required(() -> {
+                orders.execute("select 1");
+                current.set(null);
+                orders.update("insert into orders values (?)", number);
+            });
+            assertThat(having(number)).hasSize(1);
         }
     }
 

@@ -18,6 +18,7 @@ import jakarta.transaction.Transactional;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.List;
 import java.util.Map;
 import javax.sql.DataSource;
@@ -98,6 +99,13 @@ class Orders {
                                 .call(() -> connection.prepareStatement("insert into attempts values (?)"))) {
                     statement.setString(1, row);
                     statement.execute();
+                }
+            }
+            case "earlier-query" -> {
+                try (Connection connection = earlier(named("plain"));
+                        Statement statement =
+                                QuarkusTransaction.suspendingExisting().call(connection::createStatement)) {
+                    statement.executeQuery("select 1").close();
                 }
             }
             case "caught-loose" -> {

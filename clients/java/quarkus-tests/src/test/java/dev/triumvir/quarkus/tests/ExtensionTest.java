@@ -12,6 +12,7 @@ import org.junit.jupiter.api.Test;
 /** What participates in a transaction, and what is refused. */
 class ExtensionTest {
     private static final String NOT_WRAPPED = "not wrapped by this Triumvir";
+    private static final String OLDER = "older than the transaction";
     private static final String REFUSED = "cannot participate in the transaction";
 
     @AutoClose
@@ -31,7 +32,9 @@ class ExtensionTest {
             for (String action : List.of("loose", "own", "earlier-loose", "earlier-own", "tenant-other", "jms")) {
                 assertThat(pod.get("/order/f/stock," + action)).as(action).contains(REFUSED);
             }
-            assertThat(pod.get("/order/f/stock,earlier-statement")).contains("older than the transaction", REFUSED);
+            assertThat(pod.process().log()).doesNotContain(OLDER);
+            assertThat(pod.get("/order/i/earlier-query,earlier-statement")).isEqualTo("committed");
+            assertThat(pod.process().log()).containsOnlyOnce(OLDER);
             assertThat(pod.get("/order/f/stock,caught-loose")).contains("RollbackException", REFUSED);
             // The pool replaces its only connection.
             assertThat(pod.get("/order/g/stock,disconnect")).contains("RollbackException");
@@ -47,7 +50,8 @@ class ExtensionTest {
                             "b/local",
                             "c/suspended-loose",
                             "c/suspended-own",
-                            "h/plain");
+                            "h/plain",
+                            "i/earlier-statement");
             assertThat(pod.get("/meters"))
                     .contains("triumvir.xa.healthy", "completions(TIMER)[outcome='committed', phases='2']; count=1");
 

@@ -34,6 +34,7 @@ public final class JmsPool extends JmsPoolXAConnectionFactory implements Resourc
     private final Map<String, String> addresses;
     private final Runnable close;
     private final BrokerTimeout timeout;
+    private final OlderSessions older = new OlderSessions();
     private volatile String name;
     private volatile boolean isOpen;
 
@@ -91,7 +92,7 @@ public final class JmsPool extends JmsPoolXAConnectionFactory implements Resourc
             try {
                 Object result = Proxies.forward(connection, method, arguments);
                 if (result instanceof JmsPoolSession session) {
-                    return session.isIgnoreClose() ? enlisted(session) : OlderSessions.guard(session);
+                    return session.isIgnoreClose() ? enlisted(session) : older.watchOlder(session);
                 }
                 return result;
             } catch (JMSException e) {
@@ -105,7 +106,7 @@ public final class JmsPool extends JmsPoolXAConnectionFactory implements Resourc
     @Override
     public JMSContext createContext(String user, String password, int sessionMode) {
         try {
-            return OlderSessions.watch(timeout.oneAtATime(() -> super.createContext(user, password, sessionMode)));
+            return older.watch(timeout.oneAtATime(() -> super.createContext(user, password, sessionMode)));
         } catch (JMSException e) {
             throw new JMSRuntimeException(e.getMessage(), e.getErrorCode(), e);
         }
