@@ -49,6 +49,9 @@ type Config struct {
 	// OnePhase lets a transaction that writes to only one of Databases commit there in one phase, without the cluster,
 	// which then does not see it. Each such commit inserts a row into the table triumvir_commit.
 	OnePhase bool
+	// Strict makes a failed Scan of a registered pgx pool, and a refusal of [Outbox], count as a failed statement. So a
+	// transaction does not commit if you ignore one. To go on after such an error, use an inner transaction.
+	Strict bool
 	// RetryOn names more errors after which the work is retried.
 	RetryOn func(error) bool
 	// Logger is told what is retried, and why. The default is [slog.Default].
@@ -76,6 +79,7 @@ type Client struct {
 	testLedger    *ledger.Ledger // if its replica is a triumvirtest.Server
 	drivers       map[string]Driver
 	onePhase      bool
+	isStrict      bool
 	commits       map[string]*branch.Commits // for each of drivers, unless it is a test's
 	idleSlots     sync.Map                   // a *worker.Idle for each kind of sagas that has had a worker
 	databases     sync.Map                   // those that were up at the last question
@@ -89,7 +93,7 @@ func New(config Config) (c *Client, err error) {
 	if config.Patience < 0 {
 		return nil, fmt.Errorf("triumvir: Patience is negative: %v", config.Patience)
 	}
-	c = &Client{retryOn: config.RetryOn, continueTrace: config.ContinueTrace}
+	c = &Client{retryOn: config.RetryOn, continueTrace: config.ContinueTrace, isStrict: config.Strict}
 	c.fake, _ = config.Transport.(branch.Fake)
 	if c.drivers, err = driversOf(config.Databases); err != nil {
 		return nil, err

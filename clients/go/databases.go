@@ -139,6 +139,7 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		shared = branch.Share(&b.Branch, t.namesake.Checked(func(ctx context.Context) (branch.Session, error) {
 			return t.needs.Acquire(ctx, b.Participant, sourceOf(d))
 		}))
+		shared.IsStrict = t.client.isStrict
 		shared.Conflict = func(text string) error { return conflictf("%s", text) }
 		t.branches[b.Participant], isNew = shared, true
 		return nil

@@ -66,6 +66,9 @@ func (t *Transaction) nameOf(d Driver) string {
 // own, and does not call send. It reads the statement's args only to find the name of a setting in set_config. After
 // the Commit or Rollback of its handle, it returns [sql.ErrTxDone].
 func (h *Handle) Run(ctx context.Context, statement string, send func(context.Context, Conn) error, args ...any) error {
+	if h.shared.Ignores(ctx) {
+		return nil
+	}
 	if !carries(ctx, h.shared.Txn) {
 		if err := CheckOutside(ctx); err != nil {
 			return err

@@ -73,6 +73,29 @@ func TestALocalStepRefusesAnotherDatabase(t *testing.T) {
 	})
 }
 
+func TestALocalStepMayShareANameUnlessTheClusterChecks(t *testing.T) {
+	for name, change := range map[string]func(passage) (int, string){
+		"off": func(p passage) (int, string) {
+			status, body := p.forward()
+			return status, strings.ReplaceAll(body, `"local":`, `"other":`)
+		},
+		"denied": func(passage) (int, string) { return 403, `{"code": "TV0053", "retry": "no"}` },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRow()
+			other, config := ordersWith(t, libraries.All[0], dsn("stock"))
+			ctx, order := workingWith(t, throughGateway(t, config, func(p passage) (int, string) {
+				if p.call == "transactions" {
+					return change(p)
+				}
+				return p.forward()
+			}), placing(other, r))
+			equal(t, firstFailure(t, must(order.Start(ctx, "1", nil))), "")
+			r.isIn(t, "stock")
+		})
+	}
+}
+
 func TestOnlyALocalStepNeedsNoRightOnTheTableOfBranches(t *testing.T) {
 	if !isMySQL {
 		t.Skip("PostgreSQL hides nothing")
@@ -91,7 +114,10 @@ func TestOnlyALocalStepNeedsNoRightOnTheTableOfBranches(t *testing.T) {
 		orders, config := ordersWith(t, s.library, asNarrow(dsn("orders")))
 		earlier := throughGateway(t, config, func(p passage) (int, string) {
 			status, body := p.forward()
-			return status, strings.ReplaceAll(body, `"hidden"`, `"other"`)
+			if p.call != "transactions" {
+				return status, body
+			}
+			return status, strings.ReplaceAll(body, `"local"`, `"other"`)
 		})
 		current := must(triumvir.New(config))
 		for _, own := range []*triumvir.Client{earlier, current} {

@@ -18,6 +18,22 @@ import (
 	"triumvir.dev/triumvir/triumvirpgx"
 )
 
+func (s *shop) becomeStrict() {
+	config := s.config()
+	config.Strict = true
+	s.Close()
+	s.Client = must(triumvir.New(config))
+}
+
+// mayBeHandled expects that the transaction commits after the error of mistake.
+func (s *shop) mayBeHandled(pattern string, mistake func(Context, Handle) error) {
+	s.t.Helper()
+	s.commits(func(ctx Context, _ *Transaction) error {
+		fails(s.t, mistake(ctx, s.orders.Handle), nil, pattern)
+		return s.orders.Exec(ctx, "select 1")
+	})
+}
+
 // countsAsAStatement expects that the error of mistake fails the transaction, unless a savepoint takes it back.
 func (s *shop) countsAsAStatement(pattern string, mistake func(Context, Handle) error) {
 	s.t.Helper()
@@ -40,6 +56,8 @@ func TestAnIgnoredRefusalOfTheOutbox(t *testing.T) {
 		publish := func(ctx Context, h Handle) error {
 			return outbox.Publish(ctx, triumvir.NotBefore(h.Execer, time.Time{}), "No Name", triumvir.Message{To: "orders", Data: 1})
 		}
+		s.mayBeHandled("name of a broker", publish)
+		s.becomeStrict()
 		s.countsAsAStatement("name of a broker", publish)
 		s.countsAsAStatement("key", func(ctx Context, h Handle) error { return outbox.Start(ctx, h.Execer, "order", "", nil) })
 
@@ -55,7 +73,10 @@ func TestAnIgnoredRefusalOfTheOutbox(t *testing.T) {
 func TestAnIgnoredScanOfPgx(t *testing.T) {
 	onlyWithPostgres(t)
 	s := newShop(t, libraries.All[len(libraries.All)-1])
-	s.countsAsAStatement("cannot scan NULL", func(ctx Context, h Handle) error { return h.Ask(ctx, "select null", new(string)) })
+	scan := func(ctx Context, h Handle) error { return h.Ask(ctx, "select null", new(string)) }
+	s.mayBeHandled("cannot scan NULL", scan)
+	s.becomeStrict()
+	s.countsAsAStatement("cannot scan NULL", scan)
 	s.refuses(triumvir.ErrNotPrepared, "cannot scan NULL", func(ctx Context, _ *Transaction) error {
 		var batch pgx.Batch
 		batch.Queue("select null::int").QueryRow(func(row pgx.Row) error { return row.Scan(new(int)) })

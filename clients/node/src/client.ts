@@ -51,6 +51,11 @@ export interface Options<D = Databases> {
    * needs the table `triumvir_commit`, which the package creates. Default: `false`.
    */
   onePhase?: boolean;
+  /**
+   * In MariaDB and MySQL, the transaction then also fails after a swallowed error of a stream, with a stream that is
+   * still open, and at a write through a statement that mysql2 has prepared before it. Default: `false`.
+   */
+  strict?: boolean;
 }
 
 /** A client of a cluster. The whole program can share it. It connects when it is first used. */
@@ -59,12 +64,15 @@ export class Triumvir<D = Databases> {
   readonly runner: Runner;
 
   constructor(options: Options<D> = {}) {
-    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger", "onePhase");
+    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger", "onePhase", "strict");
     if (options.retryOn) checkFunction(options.retryOn);
-    const { onePhase = false } = options;
+    const { onePhase = false, strict = false } = options;
     if (typeof onePhase !== "boolean") throw new TypeError(`onePhase is true or false: ${shown(onePhase)}`);
+    if (typeof strict !== "boolean") throw new TypeError(`strict is true or false: ${shown(strict)}`);
     const registry = checkedRegistry(options.databases ?? {});
-    this.runner = new Runner(new Cluster(options), registry, passedBlock, options.retryOn, onePhase);
+    const cluster = new Cluster(options);
+    cluster.isStrict = strict;
+    this.runner = new Runner(cluster, registry, passedBlock, options.retryOn, onePhase);
   }
 
   /** @internal */

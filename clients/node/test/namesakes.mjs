@@ -15,10 +15,10 @@ describe("a local step checks its database", () => {
   after(() => workersStopped().then(() => Promise.all(opened.map((close) => close()))));
 
   /** Runs a worker whose database `name` leads to `orders`. `asked` gets its questions about participants. */
-  async function sagaAt(test, library, name, asked = []) {
+  async function sagaAt(test, library, name, asked = [], answer = (_, forward) => forward()) {
     const database = guarded(await library.open("orders", "app"));
     opened.push(() => library.close(database));
-    const note = (call, forward, _, body) => (call.startsWith("transactions") && asked.push(body), forward());
+    const note = (call, forward, _, body) => (call.startsWith("transactions") && asked.push(body), answer(call, forward));
     const client = await behindGateway(test, note, { databases: { [name]: database } });
     const write = async (step, db) => void (await library.write(db, step.input));
     const saga = client.saga(`namesake-${nextNumber()}`).local("write", name, write, ONCE);
@@ -37,6 +37,17 @@ describe("a local step checks its database", () => {
     });
   }
 
+  test("a database may merely share the name unless the cluster checks", async (test) => {
+    async function unchecked(_, forward) {
+      const [status, document] = await forward();
+      for (const one of document.participants ?? []) delete one.identity?.local;
+      return [status, document];
+    }
+    const [n, saga] = [nextNumber(), await sagaAt(test, Object.values(LIBRARIES)[0], "stock", [], unchecked)];
+    assert.equal(await ending(saga.start(1, n)), "done");
+    await assertRows(n, [n], []);
+  });
+
   test("only a local step needs no right on triumvir_branch", { skip: !isMysql }, async (test) => {
     const creating = await sagaAt(test, Object.values(LIBRARIES)[0], "orders");
     assert.equal(await ending(creating.start(1, nextNumber())), "done");
@@ -47,8 +58,8 @@ describe("a local step checks its database", () => {
     // The steps and the transaction get the same connection.
     const pool = createPool({ ...settings("orders", "narrow"), connectionLimit: 1 });
     opened.push(() => pool.end());
-    async function stepAt(name, change = (_, forward) => forward()) {
-      const [n, client] = [nextNumber(), await behindGateway(test, change, { databases: { [name]: pool } })];
+    async function stepAt(name) {
+      const [n, client] = [nextNumber(), await behindGateway(test, (_, forward) => forward(), { databases: { [name]: pool } })];
       const write = async (_, db) => void (await db.query(insert(n)));
       const saga = client.saga(`namesake-${n}`).local("write", name, write, ONCE);
       working(test, saga);
@@ -56,17 +67,11 @@ describe("a local step checks its database", () => {
       await assertRows(n, error ? [] : [n], []);
       return { client, outcome: error ?? state };
     }
-    async function ofEarlierCluster(_, forward) {
-      const [status, document] = await forward();
-      for (const one of document.participants ?? []) delete one.identity?.hidden;
-      return [status, document];
-    }
     const { client, outcome } = await stepAt("orders");
     assert.equal(outcome, "done");
     const work = (transaction) => transaction.at("orders", () => assert.fail("the connection has passed"));
     await assert.rejects(client.transact(work), /the server hides the table/);
     assert.match((await stepAt("stock")).outcome, /leads to another database/);
-    assert.equal((await stepAt("orders", ofEarlierCluster)).outcome, "done");
   });
 
   for (const name of ["orders", "keys", "nobody"]) {

@@ -1,9 +1,9 @@
-"""Work that would commit in the wrong database, or outside its transaction, is refused."""
+"""Work that would commit in the wrong database, or outside its transaction, is refused or gets a warning."""
 
 import asyncio
 import re
 import uuid
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -14,7 +14,7 @@ from sagas import LONG, create_tables, insertion, written_locally
 from servers import IS_MYSQL
 
 import triumvir.django
-from triumvir import AsyncTriumvir, Conflict, NotPrepared, Triumvir
+from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir
 from triumvir.cluster.exchange import Cluster
 
 needs_django = pytest.mark.skipif(not stacks.HAS_DJANGO, reason="Django has no driver for this server")
@@ -95,16 +95,19 @@ def test_only_a_local_step_needs_no_right_on_the_table_of_branches(narrow):
     assert "another database" in (first_error(inserting(Triumvir(databases={"orders": narrow}), "orders")) or "")
 
 
-def test_a_local_step_is_not_checked_if_the_cluster_does_not_say_what_is_hidden(narrow, monkeypatch):
-    def of_earlier_cluster(cluster, participants):
+@pytest.mark.parametrize("is_denied", [False, True])
+def test_a_local_step_may_share_a_name_unless_the_cluster_checks(is_denied, monkeypatch):
+    def unchecked(cluster, participants):
+        if is_denied and participants:
+            raise Refused("denied", {"code": "TV0053"})
         answer = yield from usual(cluster, participants)
         for participant in answer.get("participants", []):
-            del participant["identity"]["hidden"]
+            del participant["identity"]["local"]
         return answer
 
     usual = Cluster._begin
-    monkeypatch.setattr(Cluster, "_begin", of_earlier_cluster)
-    assert first_error(inserting(Triumvir(databases={"stock": narrow}))) is None
+    monkeypatch.setattr(Cluster, "_begin", unchecked)
+    assert first_error(declare("stock", "orders")) is None
 
 
 @pytest.mark.parametrize("name", ["stock", "keys", "no-participant"])
@@ -145,19 +148,20 @@ def test_the_check_leaves_no_snapshot_in_django():
 @needs_django
 @pytest.mark.parametrize("text", WRITES)
 @pytest.mark.parametrize("is_local", [False, True])
-def test_a_step_refuses_raw_writes_of_django(text, is_local):
+def test_a_step_warns_once_of_raw_writes_of_django(text, is_local, caplog):
     from django.db import connections
 
     order, before = triumvir.django.client().saga(uuid.uuid4().hex), count("orders")
     decorate = order.local("stock", name="a", pause=LONG) if is_local else order.step(name="a", pause=LONG)
     decorate(lambda step, *_: write(connections["orders"], text.format(insertion(step, "a"))))
-    assert "Django would commit this write" in (first_error(order) or "")
-    assert count("orders") == before
+    assert [first_error(order, key) for key in range(2)] == [None] * 2
+    assert caplog.text.count("Django would commit this write") == 1
+    assert count("orders") == before + 2
 
 
 @needs_django
 @pytest.mark.parametrize("text", WRITES)
-def test_a_raw_write_elsewhere_prevents_the_retry(text):
+def test_the_retry_after_a_raw_write_elsewhere_gets_a_warning(text, caplog):
     from django.db import connections
 
     before = count("orders")
@@ -168,13 +172,13 @@ def test_a_raw_write_elsewhere_prevents_the_retry(text):
         if count("orders") == before + 1:
             raise Conflict("a lock")
 
-    with suppress(Conflict):
-        work()
-    assert count("orders") == before + 1
+    work()
+    assert count("orders") == before + 2
+    assert caplog.text.count("repeats its raw write at orders") == 1
 
 
 @needs_django
-def test_an_async_step_writes_with_django_only_in_atomic():
+def test_an_async_step_warns_once_of_writes_outside_atomic(caplog):
     from asgiref.sync import sync_to_async
     from django.db import connections
 
@@ -185,7 +189,13 @@ def test_an_async_step_writes_with_django_only_in_atomic():
 
     @order.step(timeout=LONG, pause=0.001)
     async def a(step):
-        await sync_to_async(triumvir.django.atomic(using="stock")(insert) if step.failures else insert)(step)
+        await sync_to_async(triumvir.django.atomic(using="stock")(insert))(step)
+        assert "Django would commit" not in caplog.text
+
+    @order.step(timeout=LONG, pause=0.001)
+    async def b(step):
+        for _ in range(2):
+            await sync_to_async(lambda: write(connections["orders"], "delete from steps where step = 'none'"))()
 
     async def main():
         async with order.working(1, lease=LONG):
@@ -195,7 +205,8 @@ def test_an_async_step_writes_with_django_only_in_atomic():
         return await saga.describe()
 
     found = asyncio.run(main())
-    assert ["Django would commit this write" in one.error for one in found.failed] == [True]
+    assert not found.failed
+    assert caplog.text.count("Django would commit this write") == 1
     assert servers.until(lambda: written_locally(found)) == ["a"]
 
 

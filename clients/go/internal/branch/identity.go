@@ -17,7 +17,7 @@ type Database struct {
 	Kind     string
 	Identity *Identity // absent in older clusters, and before the adapter has connected
 
-	// Whether it belongs to a [Namesake], whose connections may also have the hidden identity. No transaction uses it.
+	// Whether it belongs to a [Namesake], whose connections may also have the local identity. No transaction uses it.
 	isNamesake bool
 
 	// For local steps and one-phase commits: the statements for their table.
@@ -36,12 +36,12 @@ type Database struct {
 // An Identity is a query, and its result in the participant's database.
 type Identity struct {
 	Query, Value string
-	// Hidden is the result there for a user from whom MariaDB or MySQL hides the table triumvir_branch.
-	Hidden string
+	// Local is a second result that a local step accepts. Without it, local steps check nothing.
+	Local string
 }
 
 func (d *Database) accepts(found string) bool {
-	return found == d.Identity.Value || d.isNamesake && found != "" && found == d.Identity.Hidden
+	return found == d.Identity.Value || d.isNamesake && found != "" && found == d.Identity.Local
 }
 
 func (d *Database) isChecked(key any) bool {

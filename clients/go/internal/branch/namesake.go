@@ -11,7 +11,7 @@ import (
 const (
 	// WithoutIdentity is how long an answer without an identity is used. A replica knows none until the adapter has connected.
 	WithoutIdentity = time.Second
-	// A participant can be added later, so the answer that the cluster lacks it is used only for so long.
+	// A participant can be added later, and the check turned on, so the answer that there is none is used only for so long.
 	withoutNamesake = time.Minute
 )
 
@@ -74,6 +74,11 @@ func (n *Namesake) database(ctx context.Context) (*Database, error) {
 	return n.Describe(ctx, n.Name)
 }
 
+func (n *Namesake) isUnchecked() bool {
+	last := n.last.Load()
+	return last == nil || last.Identity == nil
+}
+
 // Describe makes a Namesake a [Cluster]. An identity stays in force until the cluster has another one, or has removed
 // the participant.
 func (n *Namesake) Describe(ctx context.Context, participant string) (*Database, error) {
@@ -81,17 +86,19 @@ func (n *Namesake) Describe(ctx context.Context, participant string) (*Database,
 	_, err := n.Link.Begin(ctx, &all, participant)
 	failure, _ := err.(*cluster.Error)
 	isUnknown := failure != nil && failure.Answer.Code == cluster.CodeUnknownParticipant
+	// A worker need not have the right to use the participant.
+	isDenied := failure != nil && failure.Answer.Code == cluster.CodeDenied
 	found, life := &Database{}, WithoutIdentity
 	switch {
-	case err != nil && !isUnknown && (failure == nil || failure.Down == nil):
+	case err != nil && !isUnknown && !isDenied && (failure == nil || failure.Down == nil):
 		return nil, err
-	case len(all) == 1 && all[0] != nil && all[0].Kind == "mariadb" && all[0].Identity != nil && all[0].Identity.Hidden == "":
-		// An earlier cluster does not say what a user without a right on triumvir_branch sees, so there is no check.
+	case len(all) == 1 && all[0] != nil && all[0].Identity != nil && all[0].Identity.Local == "":
+		// The cluster lets a step's database merely share the participant's name.
 		life = withoutNamesake
 	case len(all) == 1 && all[0] != nil && (all[0].Kind == "postgres" || all[0].Kind == "mariadb"):
 		found = all[0]
 		found.isNamesake = true
-	case err == nil || isUnknown:
+	case err == nil || isUnknown || isDenied && n.isUnchecked():
 		life = withoutNamesake
 	}
 	if last := n.last.Load(); last != nil && last.Identity != nil && life == WithoutIdentity {

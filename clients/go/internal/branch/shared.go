@@ -20,6 +20,8 @@ type Shared struct {
 	Plain Plain
 	// Conflict makes an error after which the whole work is retried.
 	Conflict func(text string) error
+	// IsStrict says whether it heeds [ReportIfStrict].
+	IsStrict bool
 
 	busy      chan struct{} // full while somebody uses the connection
 	isClosed  atomic.Bool

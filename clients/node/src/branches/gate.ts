@@ -122,7 +122,7 @@ export class BranchGate implements Gate {
   follow(connection?: object): (error: unknown) => unknown {
     this.check(undefined, connection);
     const at = this.clock;
-    return (error) => this.observe(error, undefined, at);
+    return (error) => (this.state.cluster.isStrict ? this.observe(error, undefined, at) : error);
   }
 
   /** Whether `sql` begins or ends a transaction. */

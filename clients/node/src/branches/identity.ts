@@ -5,7 +5,6 @@ import type { Identity } from "../cluster/protocol";
 import { lacksBranchTable } from "../cluster/released";
 import { causes, serverCode } from "../common/errors";
 import type { Branch } from "./branch";
-import { lacksHidden } from "./namesakes";
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
 const DENIED =
@@ -22,7 +21,7 @@ const keyOf = (branch: Branch) => `${isLocal(branch)} ${branch.entry.participant
 function passes(branch: Branch, found: string): boolean {
   const { database } = branch;
   if (found === database.identity?.value) return true;
-  return isLocal(branch) && (lacksHidden(database) || found === database.identity?.hidden);
+  return isLocal(branch) && (!database.identity?.local || found === database.identity.local);
 }
 
 /** The identity to check on the branch's connection, unless that is done or the cluster names none. */

@@ -1,4 +1,4 @@
-// The database of a local step need not be a participant. If one has its name, the connections must lead to that one.
+// The database of a local step need not be a participant. The cluster can demand that it is the one of its name.
 
 import type { Cluster, Database } from "../cluster/cluster";
 import { DENIED } from "../cluster/protocol";
@@ -7,11 +7,6 @@ import { Refused } from "../common/errors";
 
 /** For so many milliseconds, an answer is used: the usual one, and that about a participant without an identity. */
 const [KNOWN_FOR, UNSURE_FOR] = [30_000, 1000];
-
-/** The user of a local step needs no right on triumvir_branch, and an earlier cluster does not say what it then sees. */
-export function lacksHidden({ kind, identity }: Database): boolean {
-  return kind === "mariadb" && !identity?.hidden;
-}
 
 class Namesake {
   private database?: Database;
@@ -35,7 +30,7 @@ class Namesake {
     let millis = KNOWN_FOR;
     try {
       const database = await outside(() => this.cluster.check(this.name));
-      if (database.identity) this.database = lacksHidden(database) ? undefined : database;
+      if (database.identity) this.database = database.identity.local ? database : undefined;
       else millis = UNSURE_FOR;
     } catch (error) {
       // The last identity stays in use while the participant is down, or the cluster is silent or denies the question.
@@ -50,7 +45,7 @@ class Namesake {
 
 const namesakes = new WeakMap<Cluster, Map<string, Namesake>>();
 
-/** Describes the participant `name`, if that is a database whose identity is known. */
+/** Describes the participant `name`, if that is a database whose identity local steps must check. */
 export function namesakeOf(cluster: Cluster, name: string): Promise<Database | undefined> {
   const known = namesakes.get(cluster) ?? new Map<string, Namesake>();
   const namesake = known.get(name) ?? new Namesake(cluster, name);

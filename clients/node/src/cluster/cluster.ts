@@ -77,6 +77,8 @@ export class Cluster {
   private lastClock?: Clock;
   private markers?: Promise<unknown>;
   readonly logger: Logger;
+  /** The client's option `strict`. */
+  isStrict = false;
 
   constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Settings) {
     if (typeof patience !== "number" || !(patience >= 0)) {

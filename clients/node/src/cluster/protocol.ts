@@ -113,6 +113,6 @@ export interface Signal {
 export interface Identity {
   query: string;
   value: string;
-  /** The result there for a user from whom MariaDB or MySQL hides the table triumvir_branch. */
-  hidden?: string;
+  /** A second result that a local step accepts. Without it, local steps check nothing. */
+  local?: string;
 }

@@ -80,7 +80,8 @@ function handleOf(db: Native, executor: Native, connection: Native, gate: Gate):
         }),
       streamQuery(...args: unknown[]): unknown {
         const open = () => connection.streamQuery(...args);
-        return isPostgres(executor) ? (gate.check(), open()) : followed(gate as BranchGate, open, lent);
+        const isFollowed = !isPostgres(executor) && (gate as BranchGate).state.cluster.isStrict;
+        return isFollowed ? followed(gate as BranchGate, open, lent) : (gate.check(), open());
       },
     };
     return lent;

@@ -2,7 +2,7 @@
 // context, and send the writes of a distributed transaction to it.
 
 import type { Method, Native } from "../branches/driver";
-import { earlierWrite, opening } from "../branches/scopes";
+import { around, earlierWrite, opening } from "../branches/scopes";
 import { bound } from "../common/context";
 import { shared } from "../common/shared";
 import { owners, type Wire } from "./native";
@@ -41,7 +41,7 @@ function withGuardedStatement(callback: Method, sql: unknown, wire: Wire): Metho
     if (statement && !Object.hasOwn(statement, "execute")) {
       const execute = statement.execute.bind(statement);
       statement.execute = (...args: unknown[]) => {
-        const refusal = earlierWrite(sql);
+        const refusal = around()?.cluster.isStrict && earlierWrite(sql);
         return refusal ? wire.fail(args, refusal) : execute(...args);
       };
     }

@@ -41,7 +41,7 @@ BEGIN_PATIENCE = 10.0
 ABORT_PATIENCE = 3.0
 # A replica knows no identity until the adapter has connected to it. Such an answer is used for so many seconds.
 WITHOUT_IDENTITY = 1.0
-# The answer that the database of a local step is no participant is used for so many seconds.
+# The answer that the database of a local step needs no check is used for so many seconds.
 WITHOUT_PARTICIPANT = 60.0
 # A replica holds back its answer about a turn for at most so many seconds.
 TURN_WAIT_MAX = 20.0
@@ -64,8 +64,8 @@ class Database:
     query: str | None = None
     identity: str | None = None
     """What the query returns in this database, and in no other."""
-    hidden: str | None = None
-    """What it returns there for a user from whom MariaDB or MySQL hides the table triumvir_branch."""
+    local: str | None = None
+    """A second result that a local step accepts. Without it, local steps check nothing."""
 
 
 class Cluster:
@@ -86,7 +86,7 @@ class Cluster:
         self._id, self._has_warned = "", False
         # The databases that were there at the last question, each with the time until which that answer is used.
         self._databases: dict[str, tuple[Database, float]] = {}
-        # The databases of local steps that were not there, each with the same kind of time.
+        # The databases of local steps that need no check, each with the same kind of time.
         self._absent: dict[str, float] = {}
 
     def draw(self) -> Steps[str]:
@@ -140,7 +140,7 @@ class Cluster:
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
         self.known.add(participant)
         identity = known.get("identity") or {}
-        database = Database(known["kind"], identity.get("query"), identity.get("value"), identity.get("hidden"))
+        database = Database(known["kind"], identity.get("query"), identity.get("value"), identity.get("local"))
         self._databases[participant] = database, math.inf if identity else time.monotonic() + WITHOUT_IDENTITY
         return database
 
@@ -148,9 +148,14 @@ class Cluster:
         """Is like `check`, but for a local step, whose database needs no adapter. Then the answer has no identity."""
         if again or time.monotonic() >= self._absent.get(name, -math.inf):
             try:
-                return (yield from self.check(name, again=again))
+                database = yield from self.check(name, again=again or name in self._absent)
+                if database.local:
+                    self._absent.pop(name, None)
+                    return database
+                self._absent[name] = time.monotonic() + (WITHOUT_PARTICIPANT if database.query else WITHOUT_IDENTITY)
             except Refused as error:
-                if error.code == DENIED:
+                # A worker need not have the right to use the participant.
+                if again and error.code == DENIED:
                     raise
                 self._databases.pop(name, None)
                 self._absent[name] = time.monotonic() + WITHOUT_PARTICIPANT

@@ -1,12 +1,12 @@
-"""Stops a saga's step before Django commits a write by itself, which each retry would repeat."""
+"""Notices a write that Django commits by itself in a saga's step, and so again in each retry."""
 
 from __future__ import annotations
 
-import functools
+import logging
 import re
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Any
+from contextlib import ExitStack, contextmanager
+from typing import Any, Optional
 
 from django.conf import settings
 from django.db import connections
@@ -19,6 +19,13 @@ from ..transactions.state import State
 from .engines import is_ours, wrapping
 from .mixin import inherited
 from .settings import participants
+
+log = logging.getLogger("triumvir")
+
+# It says why a write on this connection of Django is not part of the step, if it is not.
+Fault = Callable[[Any], Optional[str]]
+# The steps that have had their warning.
+warned: set[str] = set()
 
 # All writes of the ORM begin like this.
 WRITE = re.compile(r"\s*(insert|update|delete|replace|merge|truncate)\b", re.IGNORECASE)
@@ -34,37 +41,44 @@ def writes(connection: Any, sql: object) -> bool:
 
 
 @contextmanager
-def watching_participants(wrapper: Callable[..., Any]) -> Iterator[None]:
-    """Puts `wrapper` around the statements at the databases that participate.
+def watching_participants(step: State, name: str, is_async: bool, fault: Fault) -> Iterator[None]:
+    """Watches the statements of the step `name` at the databases that participate.
 
     With our engines, it follows the context into other threads, such as those of `sync_to_async`.
     """
     aliases = [alias for alias in participants() if alias in connections] if settings.configured else []
+    own = [] if is_async else [connections[alias] for alias in aliases]
+
+    def checked(execute: Callable[..., Any], sql: object, *more: Any) -> Any:
+        connection = more[-1]["connection"]
+        if is_inside(step) and writes(connection, sql) and (why := fault(connection)):
+            if connection in own and WRITE.match(str(sql)):
+                step.doom(why)
+                raise NotPrepared(why)
+            # Released programs may make these other writes, which are correct if they are idempotent.
+            if name not in warned:
+                warned.add(name)
+                log.warning("%s: %s", name, why)
+        return execute(sql, *more)
+
     with ExitStack() as stack:
         stack.callback(inherited.set, inherited.get())
-        inherited.set(dict.fromkeys(aliases, wrapper))
-        for alias in aliases:
-            if not is_ours(connections[alias]):
-                stack.enter_context(wrapping(connections[alias], wrapper))
+        inherited.set(dict.fromkeys(aliases, checked))
+        for connection in own:
+            if not is_ours(connection):
+                stack.enter_context(wrapping(connection, checked))
         yield
 
 
-def refusing_autocommit(step: State) -> AbstractContextManager[None]:
-    return watching_participants(functools.partial(checked, step))
-
-
-def checked(step: State, execute: Callable[..., Any], sql: object, *args: Any) -> Any:
-    connection = args[-1]["connection"]
-    if is_inside(step) and writes(connection, sql):
-        commits_at_once = connection.get_autocommit() and not connection.in_atomic_block
-        if commits_at_once or not step.is_open_at(participants()[connection.alias]):
-            why = (
-                f"Django would commit this write at {connection.alias} outside the step, and again in each retry: put "
-                "`triumvir.django.atomic` below the step's decorator. For work that is separate, use `independent()`"
-            )
-            step.doom(why)
-            raise NotPrepared(why)
-    return execute(sql, *args)
+def outside_step(step: State, connection: Any) -> str | None:
+    """The `Fault` of a step that is a transaction."""
+    commits_at_once = connection.get_autocommit() and not connection.in_atomic_block
+    if not commits_at_once and step.is_open_at(participants()[connection.alias]):
+        return None
+    return (
+        f"Django would commit this write at {connection.alias} outside the step, and again in each retry: put "
+        "`triumvir.django.atomic` below the step's decorator. For work that is separate, use `independent()`"
+    )
 
 
 def check_not_independent(state: State, connection: Any, sql: object) -> None:

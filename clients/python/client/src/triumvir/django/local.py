@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import ExitStack
 from typing import Any
 
 from django.conf import settings
@@ -24,7 +24,7 @@ from ..steps import Steps, raise_first
 from ..transactions.state import State
 from . import hooks
 from .atomic import _thread
-from .autocommit import check_not_independent, is_inside, watching_participants, writes
+from .autocommit import check_not_independent
 from .engines import enter, keep_session, redirect, wrapping
 from .scope import Scope
 from .settings import client, participants
@@ -151,19 +151,11 @@ class LocalScope(Scope):
                 self.transaction._check_not_local(f"the work at {alias}")
 
 
-def refusing_other_writes(step: State, own: object) -> AbstractContextManager[None]:
-    """Watches the other connections to the databases that participate."""
-
-    def checked(execute: Callable[..., Any], sql: object, *more: Any) -> Any:
-        connection = more[-1]["connection"]
-        if connection is not own and is_inside(step) and writes(connection, sql):
-            why = (
-                f"Django would commit this write at {connection.alias} outside the local step at "
-                f"{step.databases.local}, and again in each retry: give it a step of its own. For work that is "
-                "separate, use `independent()`"
-            )
-            step.doom(why)
-            raise NotPrepared(why)
-        return execute(sql, *more)
-
-    return watching_participants(checked)
+def outside_local_step(step: State, own: object, connection: Any) -> str | None:
+    """The `Fault` of a local step, whose connection is `own`."""
+    if connection is own:
+        return None
+    return (
+        f"Django would commit this write at {connection.alias} outside the local step at {step.databases.local}, and "
+        "again in each retry: give it a step of its own. For work that is separate, use `independent()`"
+    )

@@ -17,7 +17,7 @@ from django.db.models import Model, signals
 from ..errors import NotPrepared
 from ..registered.independent import has_left
 from ..transactions.state import State
-from .autocommit import writes
+from .autocommit import WRITE, writes
 from .engines import is_ours, usual, wrapping
 from .scope import Scope
 
@@ -41,9 +41,13 @@ class Retries:
         # By the `_state` of an instance, which unlike the instance is equal only to itself.
         self._saved: WeakKeyDictionary[object, list[dict[str, Any]]] = WeakKeyDictionary()
         self._stale: WeakSet[object] = WeakSet()
+        self.repeated: set[str] = set()
+        """The aliases at which the last attempt has left raw writes that do not prevent a retry."""
 
     @contextmanager
     def attempt(self, scope: Scope) -> Iterator[None]:
+        while self.repeated:
+            log.warning("a function is retried, and repeats its raw write at %s outside its block", self.repeated.pop())
         for instance, original in zip(self._arguments, self._originals):
             # Other instances may refer to the key that the failed attempt has generated.
             generated = instance.pk
@@ -60,7 +64,7 @@ class Retries:
                 # Its driver may be missing.
                 with suppress(ImproperlyConfigured):
                     if not scope.has(connection := connections[alias]):
-                        watch = functools.partial(watched, scope, connection.in_atomic_block)
+                        watch = functools.partial(watched, self, scope, connection.in_atomic_block)
                         stack.enter_context(wrapping(connection, watch))
             yield
 
@@ -98,11 +102,16 @@ def copied(value: Any) -> Any:
     return [copied(one) for one in value] if type(value) is list else value
 
 
-def watched(scope: Scope, was_in_block: bool, execute: Callable[..., Any], sql: object, *more: Any) -> Any:
+def watched(
+    retries: Retries, scope: Scope, was_in_block: bool, execute: Callable[..., Any], sql: object, *more: Any
+) -> Any:
     """A statement at a database that the block did not cover when it began."""
     connection, state = more[-1]["connection"], scope.transaction._state
     if not scope.has(connection) and not has_left(state) and writes(connection, sql):
-        note = functools.partial(note_lasting, state, connection.alias)
+        note: Callable[[], None] = functools.partial(note_lasting, state, connection.alias)
+        if not WRITE.match(str(sql)):
+            # Released programs are retried after these other writes, which is correct if they are idempotent.
+            note = functools.partial(retries.repeated.add, connection.alias)
         if connection.in_atomic_block and not was_in_block:
             usual(connection, "on_commit")(note)
         else:

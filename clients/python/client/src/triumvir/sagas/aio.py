@@ -193,7 +193,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
 
         async def work_locally(block: Block) -> None:
             async with block._async_entered() as handle:
-                with watching_django(attempt, handle):
+                with watching_django(attempt, handle, is_async=True):
                     attempt.returned(await awaited(attempt.call(AsyncStep(client, attempt), handle)))
 
         async def work() -> None:
@@ -203,7 +203,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
                 else:
                     await run_async(attempt.take_turn())
                     given = AsyncCall(client._sagas, attempt) if attempt.is_call else AsyncStep(client, attempt)
-                    with watching_django(attempt):
+                    with watching_django(attempt, is_async=True):
                         attempt.returned(await awaited(attempt.call(given)))
                 worker.ask_for_next(slot, attempt)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import math
 import random
@@ -183,14 +184,16 @@ class Termination:
 termination = Termination()
 
 
-def watching_django(attempt: Attempt, handle: object = None) -> AbstractContextManager[None]:
-    """Refuses the writes that Django would commit outside the attempt."""
+def watching_django(attempt: Attempt, handle: object = None, *, is_async: bool = False) -> AbstractContextManager[None]:
+    """Refuses the writes that Django would commit outside the attempt, or warns of them."""
     if attempt.is_call or "django.db" not in sys.modules:
         return nullcontext()
-    if attempt.database is not None:
-        from ..django.local import refusing_other_writes
+    from ..django.autocommit import outside_step, watching_participants
 
-        return refusing_other_writes(attempt.work._state, handle)
-    from ..django.autocommit import refusing_autocommit
+    name = f"the step {attempt.claim['step']} of {attempt.kind}"
+    if attempt.database is None:
+        return watching_participants(attempt.state, name, is_async, functools.partial(outside_step, attempt.state))
+    from ..django.local import outside_local_step
 
-    return refusing_autocommit(attempt.state)
+    state = attempt.work._state
+    return watching_participants(state, name, is_async, functools.partial(outside_local_step, state, handle))

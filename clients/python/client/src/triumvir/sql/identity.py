@@ -39,14 +39,11 @@ def verify(terms: Terms, connection: Any, ask: Ask) -> Steps[bool]:
 
 
 def accepted(database: Database, is_local: bool) -> tuple[str | None, ...]:
-    """Returns the results of the query that pass, or none if there is no check.
-
-    The user of a local step needs no right on triumvir_branch, and an earlier cluster does not say what it then sees.
-    """
+    """Returns the results of the query that pass, or none if there is no check."""
     if not database.query:
         return ()
-    if is_local and database.kind == "mariadb":
-        return (database.identity, database.hidden) if database.hidden else ()
+    if is_local:
+        return (database.identity, database.local) if database.local else ()
     return (database.identity,)
 
 
