@@ -44,6 +44,7 @@ pub fn tests_of(package: &str, runner: impl AsRef<OsStr>) -> anyhow::Result<Comm
     }
     // As in `Setup::new`: no timer aborts a transaction, and the leader stays.
     tests
+        .env("TRIUMVIR_SAGAS_CHECK_DATABASES", "true")
         .env("TRIUMVIR_TIMERS_FENCE", "1h")
         .env("TRIUMVIR_TIMERS_WORK", "1h")
         .env("TRIUMVIR_RAFT_ELECTION_TIMEOUT_MIN", "2s")

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::{Code, CommitError, draw_txn, prepared};
-use triumvir_testkit::Postgres;
+use triumvir_testkit::{Mariadb, Postgres};
 use triumvir_tests::{PARTICIPANTS, Setup, System, replicas, wait};
 use triumvir_wire::document::carried::mariadb_lock;
 use triumvir_wire::v1::CarriedVotes;
@@ -182,12 +182,27 @@ async fn the_vote_of_postgres_is_not_carried() -> anyhow::Result<()> {
 /// Proves: once commits wait for a replica of the database, there is no offer, and an earlier one proves no vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_semi_synchronous_replica_ends_the_offer() -> anyhow::Result<()> {
-    let Some(rig) = Rig::open(Setup::new()).await? else {
+    let server = Mariadb::start(&["--log-bin", "--sync-binlog=1", "--server-id=1"]).await?;
+    let Some(rig) = Rig::open_on(server, Setup::new()).await? else {
         return Ok(());
     };
+    // Without a replica that acknowledges, the holder's next write would end its term.
+    let replica = Mariadb::start(&["--server-id=2", "--rpl-semi-sync-slave-enabled"]).await?;
+    let port = rig.server.address().port();
+    let follow = format!(
+        "change master to master_host = '127.0.0.1', master_port = {port}, master_user = 'root'; start slave io_thread"
+    );
+    replica.sql(&follow).await?;
+    wait("the replica", async || {
+        let clients = rig
+            .server
+            .sql("show status like 'Rpl_semi_sync_master_clients'")
+            .await?;
+        Ok(clients.ends_with('1').then_some(()).ok_or(clients))
+    })
+    .await?;
     let mut application = Application::begin(&rig, rig.wait_offers().await?).await?;
-    let semi_sync =
-        "set global rpl_semi_sync_master_timeout = 1, global rpl_semi_sync_master_enabled = 1";
+    let semi_sync = "set global rpl_semi_sync_master_timeout = 3600000, global rpl_semi_sync_master_enabled = 1";
     rig.sql(1, semi_sync).await?;
     rig.wait_no_offer(1, "semi-synchronous").await?;
     assert_unproved(application.vote(1).await);

@@ -9,15 +9,18 @@ use triumvir_wire::v1::{BranchStatements, CarriedStatements};
 pub(super) struct Rig {
     /// Declared before the server, so that it ends first.
     pub(super) system: System,
-    server: Mariadb,
+    pub(super) server: Mariadb,
     /// Where the application connects. Its user is not that of the adapters, and they may not end its sessions.
     pub(super) urls: [String; 2],
 }
 
 impl Rig {
     /// `None` with MySQL, after a check that there is no offer.
-    pub(super) async fn open(mut setup: Setup) -> anyhow::Result<Option<Self>> {
-        let server = Mariadb::start(&[]).await?;
+    pub(super) async fn open(setup: Setup) -> anyhow::Result<Option<Self>> {
+        Self::open_on(Mariadb::start(&[]).await?, setup).await
+    }
+
+    pub(super) async fn open_on(server: Mariadb, mut setup: Setup) -> anyhow::Result<Option<Self>> {
         let users = "create user app; create user adapter; grant usage /*!80000 , xa_recover_admin */ on *.* to adapter";
         server.sql(users).await?;
         for name in PARTICIPANTS {

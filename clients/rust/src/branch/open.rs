@@ -83,7 +83,7 @@ impl Branch {
 }
 
 impl LocalPool {
-    /// Fails if the cluster has a database under this `name`, and the pool leads to another one. Local steps need no adapter.
+    /// Fails if the cluster asks for a comparison with its database of this `name`, and the pool leads to another one.
     pub(crate) async fn compare(&self, cluster: &Cluster, name: &str) -> Result<(), Error> {
         if self.has_outer() || lock(&self.compared).is_some_and(|at| at.elapsed() < COMPARED_FOR) {
             return Ok(());
@@ -92,8 +92,9 @@ impl LocalPool {
         let said = cluster.begin(vec![name.to_owned()]).await.ok();
         let said = said.and_then(|(_, mut all)| all.pop()).unwrap_or_default();
         let server = match &*said.kind {
-            "postgres" if !said.identity.is_empty() => Some(Server::Postgres),
-            "mariadb" if !said.identity_hidden.is_empty() => Some(Server::MySql),
+            _ if said.identity_local.is_empty() => None,
+            "postgres" => Some(Server::Postgres),
+            "mariadb" => Some(Server::MySql),
             _ => None,
         };
         if let Some(server) = server {
@@ -106,7 +107,7 @@ impl LocalPool {
             check_server(name, &identity, self.server)?;
             let mut session = self.plain().await.map_err(Error::Work)?;
             let found = find(&mut *session, &identity).await.map_err(Error::Work)?;
-            if found != identity.value && found != said.identity_hidden {
+            if found != identity.value && found != said.identity_local {
                 let expected = &identity.value;
                 let text = format!(
                     "{name}: its pool leads to {found}, but the cluster to {expected}. Check the pool's URL"

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use triumvir_client::Client;
 use triumvir_participant::tables::Header;
 use triumvir_protocol::Horizon;
-use triumvir_wire::v1;
+use triumvir_wire::{Code, v1};
 
 use super::JournalServer;
 use super::standby::Copy;
@@ -80,7 +80,12 @@ impl<S: JournalServer> Copy<S> {
                 because: "it was revoked before the restore".to_owned(),
                 allow: false,
             };
-            client.revoke(request).await?;
+            match client.revoke(request).await {
+                Err(error) if error.code == Code::Malformed => {
+                    tracing::error!(%error, "a revocation cannot be repeated")
+                }
+                revoked => drop(revoked?),
+            }
         }
         Ok(())
     }

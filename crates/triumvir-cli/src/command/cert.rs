@@ -471,7 +471,7 @@ fn failure(error: impl Into<anyhow::Error>) -> anyhow::Error {
             "to replace a certificate, use `triumvir cert renew`; for a new cluster, name another directory"
         }
         Some(CertificateError::File { .. }) => {
-            "name the directory of `triumvir cert init`, with ca.crt and ca.key"
+            "name the directory of `triumvir cluster init` or `cert init`. If you keep its ca.key elsewhere, put that back first"
         }
         Some(_) => "`triumvir cert issue --help` explains names and roles",
         None if error.is::<AddressError>() => return Failure::usage(error.to_string()).into(),

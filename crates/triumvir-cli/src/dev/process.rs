@@ -25,12 +25,13 @@ const ORPHAN_AFTER: &str = "10m";
 const TAKEOVER_AFTER: &str = "10s";
 
 /// The settings of `triumvir dev` that its processes get, too: secrets of brokers and services, the log filter,
-/// and how long a slow participant is waited for.
-const INHERITED: [&str; 8] = [
+/// the check of local steps, and how long a slow participant is waited for.
+const INHERITED: [&str; 9] = [
     "TRIUMVIR_VOTE_TIMEOUT",
     "TRIUMVIR_AWAY_AFTER",
     "TRIUMVIR_APPLIED_WAIT",
     "TRIUMVIR_UNCLAIMED_WAIT",
+    "TRIUMVIR_SAGAS_CHECK_DATABASES",
     "TRIUMVIR_SECRET",
     "TRIUMVIR_SECRET_FILE",
     "TRIUMVIR_USER_FILE",

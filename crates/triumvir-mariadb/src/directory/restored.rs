@@ -101,7 +101,8 @@ pub(crate) fn was_committed(database: &Database, txn: TxnId) -> Result<bool, Sto
     has(database, COMMITTED, txn)
 }
 
-fn has(
+/// Whether this `table` of ids has `txn`.
+pub(crate) fn has(
     database: &Database,
     table: TableDefinition<'_, u128, ()>,
     txn: TxnId,

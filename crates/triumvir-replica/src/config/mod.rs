@@ -105,6 +105,10 @@ pub struct Config {
     /// Whether a saga waits for a worker of its own release, even if another one could serve it.
     #[doc(hidden)]
     pub sagas_pinned: bool,
+    /// Whether local steps compare their database with the participant of the same name. Released workers may only share
+    /// the name.
+    #[doc(hidden)]
+    pub sagas_check_databases: bool,
     /// The maximum number of participants of one transaction, up to 64.
     pub participants_max: usize,
     /// The maximum size of one participant's payload, in bytes.
@@ -204,6 +208,7 @@ impl Default for Config {
             owed_max: 100_000,
             sagas_max: 100_000,
             sagas_pinned: false,
+            sagas_check_databases: false,
             participants_max: limits::PARTICIPANTS_MAX,
             payload_max_bytes: limits::PAYLOAD_BYTES_MAX,
             request_max_bytes: limits::REQUEST_BYTES_MAX,

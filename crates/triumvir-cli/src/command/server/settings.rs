@@ -112,6 +112,7 @@ const KEYS: &[Key] = &[
     key("owed_max", Kind::Number, "N", "The maximum number of commits that one outside resource, such as a database of a Java application, has not confirmed"),
     key("sagas_max", Kind::Number, "N", "The maximum number of sagas that have not ended"),
     key("sagas_pinned", Kind::Switch, "BOOL", "Let no other release take over an open saga. It waits for a worker of its own release, or for `triumvir saga move`"),
+    key("sagas_check_databases", Kind::Switch, "BOOL", "Let a local step fail if its connection leads to another database than the participant of the same name"),
     key("participants_max", Kind::Number, "N", "The maximum number of participants in one transaction, up to 64"),
     key("payload_max_bytes", Kind::Number, "BYTES", "The maximum size of one participant's part of a commit request"),
     key("request_max_bytes", Kind::Number, "BYTES", "The maximum size of a commit request"),

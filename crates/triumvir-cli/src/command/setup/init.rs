@@ -146,6 +146,8 @@ http_listen = "{any}:{http}"
 # Metrics and health checks. This port is not encrypted, and asks for no certificate.
 metrics_listen = "{any}:{metrics}"
 log_format = "json"
+# A local step fails if its worker reaches another database than the participant of the same name.
+sagas_check_databases = true
 
 [adapters]
 # Whether clients may send SQL for PostgreSQL, and for MariaDB and MySQL. It runs with the rights of the role in the URL.

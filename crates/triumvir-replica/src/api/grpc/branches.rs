@@ -59,8 +59,8 @@ fn statements(participant: Participant) -> v1::BranchStatements {
         ..
     } = participant;
     let payload = part.map(|part| json!({"prepared": part["prepared"]}).to_string());
-    let (identity_query, identity, hidden) = identity
-        .map(|it| (it.query, it.value, it.hidden))
+    let (identity_query, identity, local) = identity
+        .map(|it| (it.query, it.value, it.local))
         .unwrap_or_default();
     v1::BranchStatements {
         name,
@@ -72,7 +72,7 @@ fn statements(participant: Participant) -> v1::BranchStatements {
         payload: payload.unwrap_or_default().into(),
         identity_query,
         identity,
-        identity_hidden: hidden.unwrap_or_default(),
+        identity_local: local.unwrap_or_default(),
         carried,
         not_carried: not_carried.unwrap_or_default(),
     }

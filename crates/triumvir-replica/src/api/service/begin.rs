@@ -62,9 +62,9 @@ pub(crate) struct Identity {
     pub(crate) query: String,
     /// What the query returns there.
     pub(crate) value: String,
-    /// See [`branch::mysql_hidden_identity`].
+    /// What a local step accepts, too. `None` if local steps check nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) hidden: Option<String>,
+    pub(crate) local: Option<String>,
 }
 
 fn as_text<S: serde::Serializer>(txn: &TxnId, serializer: S) -> Result<S::Ok, S::Error> {
@@ -106,10 +106,19 @@ impl Service {
             }
             let identity = stores.identities.get(&name).cloned();
             let offer = stores.offers.get(&name).cloned();
+            let mut branch = branch_at(name, kind, txn, commit_follows, identity);
+            if let Some(own) = branch
+                .identity
+                .as_mut()
+                .filter(|_| self.shared.config.sagas_check_databases)
+            {
+                own.local =
+                    branch::mysql_hidden_identity(&own.value).or_else(|| Some(own.value.clone()));
+            }
             Ok(Participant {
                 carried: offer.clone().and_then(Result::ok),
                 not_carried: offer.and_then(Result::err),
-                ..branch_at(name, kind, txn, commit_follows, identity)
+                ..branch
             })
         };
         let view = self.shared.view();
@@ -191,7 +200,7 @@ fn branch_at(
         part: pieces.map(|pieces| json!({"at": name, "prepared": pieces})),
         identity: query.zip(identity).map(|(query, value)| Identity {
             query,
-            hidden: branch::mysql_hidden_identity(&value),
+            local: None,
             value,
         }),
         name,

@@ -36,9 +36,10 @@ impl UnseenWork {
 
     /// Asks the holders of all databases, because the log does not say which one had the commit.
     pub(crate) fn on_tick(&mut self, cx: &mut Context<'_>, contests: &mut Contests) {
-        if self.asked.is_some_and(|asked| asked.elapsed() < EVERY)
+        // A follower keeps the note, in case it leads next.
+        if !cx.leads()
+            || self.asked.is_some_and(|asked| asked.elapsed() < EVERY)
             || !std::mem::take(&mut self.is_due)
-            || !cx.leads()
         {
             return;
         }
