@@ -195,7 +195,7 @@ def test_an_async_step_warns_once_of_writes_outside_atomic(caplog):
     @order.step(timeout=LONG, pause=0.001)
     async def b(step):
         for _ in range(2):
-            await sync_to_async(lambda: write(connections["orders"], "delete from steps where step = 'none'"))()
+            await sync_to_async(lambda: write(connections["orders"], "update steps set step = '' where false"))()
 
     async def main():
         async with order.working(1, lease=LONG):
