@@ -83,7 +83,7 @@ pub(crate) async fn a_local_step_commits_once_and_is_compensated<L: Library>() -
     Ok(())
 }
 
-pub(crate) async fn a_local_step_refuses_another_database_than_the_participant<L: Library>()
+pub(crate) async fn no_step_works_in_another_database_than_the_participant<L: Library>()
 -> Result<()> {
     let shop = Shop::<L>::open().await?;
     let wrong = triumvir::Database::new("orders", shop.pools[1].clone());

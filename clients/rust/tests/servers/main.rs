@@ -37,7 +37,7 @@ macro_rules! contract {
             a_saga_has_typed_values_and_outlasts_a_panic
         ], local: [
             a_local_step_commits_once_and_is_compensated
-            a_local_step_refuses_another_database_than_the_participant
+            no_step_works_in_another_database_than_the_participant
             the_marker_of_another_attempt_decides
             one_attempt_runs_through_local_steps
             local_work_cannot_commit_without_its_marker
