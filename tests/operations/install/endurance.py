@@ -19,7 +19,9 @@ EVENTS = """add = '{"publish": [{"to": "list:chaos", "data": "{txn}"}]}'
 list = "redis-cli --no-auth-warning -h broker.example.com -a PASSWORD lrange chaos 0 -1 | tac"
 once = true
 """
-TABLES = "select relname, n_live_tup, pg_total_relation_size(relid) from pg_stat_user_tables where relname ~ '^triumvir_'"
+TABLES = """select relname, n_live_tup, pg_total_relation_size(relid) from pg_stat_user_tables
+where relname ~ '^triumvir_'"""
+PEAKS = "for one in $(pgrep -x triumvir --ns $$ --nslist net); do grep VmHWM /proc/$one/status; done"
 
 
 def sample(everyone):
@@ -27,7 +29,7 @@ def sample(everyone):
     found = {}
     for host in everyone:
         # With allow_chaos, a parent process restarts the replica, which may be gone at this moment.
-        peaks = host("for one in $(pgrep -x triumvir --ns $$ --nslist net); do grep VmHWM /proc/$one/status; done", status=None)
+        peaks = host(PEAKS, status=None)
         sizes = [int(line.split()[1]) * 1024 for line in peaks.splitlines() if line.startswith("VmHWM")]
         found[f"memory of {host.name}, MB"] = max(sizes, default=0) / MB
         used = host("du -s -B1 /var/lib/triumvir/server 2>&-", status=None)
@@ -51,7 +53,8 @@ def endure(desk, time):
     desk(ROLL_OUT)
     for host in everyone:
         # The stand-in for systemd reads no drop-in files.
-        host("sed -i '/^ExecStart=/s/$/ --allow-chaos/' /lib/systemd/system/triumvir.service; systemctl restart triumvir")
+        host("sed -i '/^ExecStart=/s/$/ --allow-chaos/' /lib/systemd/system/triumvir.service")
+        host("systemctl restart triumvir")
     wait_healthy(desk)
     line = (
         f"triumvir chaos --at orders --at stock --other events=events.toml --outbox orders=events,saga.chaos "
