@@ -19,7 +19,9 @@ pub(super) fn database_behind(cx: &Context<'_>) -> Option<Arc<str>> {
     let (_, behind) = all.find(|(id, known)| {
         // Only databases let applications prepare.
         let is_database = !known.kind.prepare.is_empty() && known.is_current();
+        // An adapter with a data directory keeps its released behaviour: it reports losses, and refuses nothing.
         is_database
+            && cx.decisions.journals().contains_key(id)
             && (cx.decisions.losses().open.contains_key(&known.name)
                 || !cx.sessions.is_up(**id) && is_refused(&known.name))
     })?;
