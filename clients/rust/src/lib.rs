@@ -12,6 +12,7 @@ mod cluster;
 mod database;
 pub mod driver;
 mod error;
+mod json;
 mod markers;
 mod one_phase;
 #[cfg(any(feature = "sqlx-postgres", feature = "sqlx-mysql"))]

@@ -76,7 +76,7 @@ impl<I: Serialize> Saga<'_, I> {
         input: &I,
         trace_parent: &str,
     ) -> Result<SagaDescription, ApiError> {
-        let input = serde_json::to_string(input)
+        let input = crate::json::to_string(input)
             .map_err(|error| Failure::new(Code::Malformed, error.to_string()))?;
         let name = format!("{}/{key}", self.kind);
         self.triumvir

@@ -113,7 +113,7 @@ fn read<T: DeserializeOwned>(what: &str, value: &Value) -> anyhow::Result<T> {
 
 /// `None` for a value that is null in JSON.
 pub(super) fn write(value: impl Serialize) -> anyhow::Result<Option<Value>> {
-    let value = serde_json::to_value(value)
+    let value = crate::json::to_value(&value)
         .map_err(|error| Stop::Fatal(format!("a value cannot be JSON: {error}")))?;
     Ok(Some(value).filter(|value| !value.is_null()))
 }

@@ -95,7 +95,7 @@ impl Tx<'_> {
     ///
     /// As for [`Self::add`], or `input` cannot be JSON.
     pub fn start(&self, saga: &str, input: &impl Serialize) -> Result<(), Error> {
-        let input = serde_json::to_string(input).map_err(|error| Error::mistake(saga, error))?;
+        let input = crate::json::to_string(input).map_err(|error| Error::mistake(saga, error))?;
         self.push(Effect::Start {
             saga: saga.to_owned(),
             input,
@@ -108,7 +108,7 @@ impl Tx<'_> {
     ///
     /// As for [`Self::start`].
     pub fn signal(&self, saga: &str, signal: &str, value: &impl Serialize) -> Result<(), Error> {
-        let value = serde_json::to_string(value).map_err(|error| Error::mistake(saga, error))?;
+        let value = crate::json::to_string(value).map_err(|error| Error::mistake(saga, error))?;
         self.push(Effect::Signal(SagaSignal::new(saga, signal, value)))
     }
 
