@@ -16,7 +16,7 @@ RATE = 100
 SAMPLE_SECONDS = 30
 MB = 1_000_000
 EVENTS = """add = '{"publish": [{"to": "list:chaos", "data": "{txn}"}]}'
-list = "redis-cli --no-auth-warning -h broker.example.com -a PASSWORD lrange chaos 0 -1 | tac"
+list = "redis-cli --no-auth-warning --tls -h broker.example.com -a PASSWORD lrange chaos 0 -1 | tac"
 once = true
 """
 TABLES = """select relname, n_live_tup, pg_total_relation_size(relid) from pg_stat_user_tables

@@ -15,6 +15,10 @@ WORK = Path("/run/hosts")
 SERVERS = "192.0.2.1"
 MACHINES = ["tv1.example.com", "tv2.example.com", "tv3.example.com"]
 PACKAGE = "triumvir_0.1.0_amd64.deb"
+SERVER_NAMES = ["db1.example.com", "db2.example.com", "broker.example.com"]
+TLS = WORK / "tls"
+# The tests look into Redis through this port, which has no TLS.
+REDIS_PORT = "6380"
 STARTED = {}
 
 
@@ -44,7 +48,7 @@ class Host:
         (WORK / name / "pid").write_text(str(holder.pid))
         run(*f"ip link add host{number} up master lan type veth peer name eth0 netns {holder.pid}".split())
         names = [f"192.0.2.{11 + index} {machine}" for index, machine in enumerate(MACHINES)]
-        names += ["127.0.0.1 localhost", f"{SERVERS} db1.example.com db2.example.com broker.example.com", ""]
+        names += ["127.0.0.1 localhost", " ".join([SERVERS, *SERVER_NAMES]), ""]
         (WORK / name / "hosts").write_text("\n".join(names))
         self(f"""
             cd ..
@@ -58,6 +62,7 @@ class Host:
             mount --rbind run /run
             rm -rf /etc/hosts /etc/resolv.conf /etc/apt/sources.list* /etc/triumvir /var/lib/triumvir
             cp hosts /etc/hosts
+            cat {TLS}/ca.crt >> /etc/ssl/certs/ca-certificates.crt
             install '{HERE}/ssh' '{HERE}/scp' '{HERE}/systemctl' /usr/bin
             ip address add 192.0.2.{number}/24 dev eth0
             ip link set eth0 up
@@ -85,9 +90,21 @@ def begin(program):
     for line in ["link set lo up", "link add lan up address 02:00:00:00:00:01 type bridge"]:
         run("ip", *line.split())
     run("ip", "address", "add", f"{SERVERS}/24", "dev", "lan")
+    certify()
     desk = Host("desk")
     pack(program, desk.home / PACKAGE)
     return desk
+
+
+def certify():
+    """Makes a CA, which all hosts trust, and one certificate for the databases and the broker."""
+    TLS.mkdir()
+    new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
+    run(*f"{new} -subj /CN=ca -keyout {TLS}/ca.key -out {TLS}/ca.crt".split())
+    names = ",".join(f"DNS:{name}" for name in SERVER_NAMES)
+    signed = f"-CA {TLS}/ca.crt -CAkey {TLS}/ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName={names}"
+    run(*f"{new} -subj /CN=servers -keyout {TLS}/tls.key -out {TLS}/tls.crt {signed}".split())
+    shutil.chown(TLS / "tls.key", "postgres")
 
 
 def pack(program, file):
@@ -112,6 +129,7 @@ def postgres(program, *words):
 
 def pg_ctl(verb):
     options = f"-h {SERVERS} -k {WORK}/postgres -c max_prepared_transactions=100 -c max_connections=200"
+    options += f" -c ssl=on -c ssl_cert_file={TLS}/tls.crt -c ssl_key_file={TLS}/tls.key"
     postgres("pg_ctl", "-D", WORK / "postgres", "-l", WORK / "postgres/log", "-o", options, verb)
 
 
@@ -120,7 +138,8 @@ def sql(database, statement):
 
 
 def redis(*words):
-    return run("redis-cli", "--no-auth-warning", "-h", SERVERS, "-a", "PASSWORD", *words, status=None)
+    login = ["-h", SERVERS, "-p", REDIS_PORT, "-a", "PASSWORD"]
+    return run("redis-cli", "--no-auth-warning", *login, *words, status=None)
 
 
 def start_servers():
@@ -133,6 +152,8 @@ def start_servers():
     for database in ["orders", "stock"]:
         sql("postgres", f"create database {database}")
     line = f"redis-server --bind {SERVERS} --requirepass PASSWORD --appendonly yes --appendfsync always"
+    line += f" --port {REDIS_PORT} --tls-port 6379 --tls-auth-clients no"
+    line += f" --tls-cert-file {TLS}/tls.crt --tls-key-file {TLS}/tls.key"
     subprocess.Popen(line.split(), stdout=subprocess.DEVNULL)
     wait("Redis", lambda: redis("ping") == "PONG")
 
