@@ -158,6 +158,10 @@ impl Connection for ActiveMqConnection {
         self.transactions.is_some()
     }
 
+    fn duplicate_header(&self) -> Option<&'static str> {
+        Some(DUPLICATE_ID)
+    }
+
     async fn send_atomically(
         &self,
         records: &[&Record],

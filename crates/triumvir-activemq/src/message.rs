@@ -83,7 +83,8 @@ pub(crate) fn check(record: &Record) -> Result<(), String> {
     }
 }
 
-/// Text becomes a `TextMessage`, and bytes a `BytesMessage`. The id is also in the properties `with_id`.
+/// Text becomes a `TextMessage`, and bytes a `BytesMessage`. The id is also in those of the properties `with_id` that the
+/// record lacks.
 pub(crate) fn encode(record: &Record, with_id: &[&str]) -> Amqp {
     let text = |value: &Value| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let mut headers = ApplicationProperties::default();
@@ -91,7 +92,9 @@ pub(crate) fn encode(record: &Record, with_id: &[&str]) -> Amqp {
         headers.insert(name.clone(), text(value).into());
     }
     for name in with_id.iter().chain(&[ID]) {
-        headers.insert((*name).to_owned(), record.id.clone().into());
+        if !record.headers.contains_key(*name) {
+            headers.insert((*name).to_owned(), record.id.clone().into());
+        }
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = i64::try_from(now.unwrap_or_default().as_millis()).unwrap_or_default();

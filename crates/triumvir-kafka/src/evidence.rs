@@ -1,6 +1,6 @@
 //! Finds out whether a former producer has committed a batch. That producer is fenced, and its transaction has ended.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -17,6 +17,9 @@ use crate::events::Events;
 use crate::topic::store;
 
 const STEP: Duration = Duration::from_millis(100);
+
+/// The messages that have not been found yet, by their ids.
+type Missing<'a> = HashMap<&'a [u8], &'a Record>;
 
 impl Clients {
     pub(crate) fn find(
@@ -39,15 +42,19 @@ impl Clients {
                 _ => {}
             }
         }
-        let mut why = String::new();
+        let mut why = None;
         for topic in topics {
             let own: Vec<_> = records.iter().filter(|one| one.to == topic).collect();
             match self.read_back(receipt, &own, marks) {
-                Err(BrokerError::Refused(reason)) => why = reason,
-                found => return found,
+                Ok(None) => {}
+                Ok(Some(found)) => return Ok(found),
+                Err(BrokerError::Refused(reason)) => why = Some(reason),
+                Err(error) => return Err(error),
             }
         }
-        Ok(Found::Unknown(format!("its receipt is gone, and {why}")))
+        Ok(why.map_or(Found::Stored, |why| {
+            Found::Unknown(format!("its receipt is gone, and {why}"))
+        }))
     }
 
     /// The last receipt at a topic, as a stable offset.
@@ -69,12 +76,15 @@ impl Clients {
     }
 
     /// Looks for these messages of one topic. Refuses if that proves nothing.
+    ///
+    /// The id of a row may be there from an earlier delivery, so it says nothing about the rest of the batch. `None` if all
+    /// messages are those of rows, and are there.
     fn read_back(
         &self,
         receipt: u64,
         records: &[&Record],
         marks: &[Mark],
-    ) -> Result<Found, BrokerError> {
+    ) -> Result<Option<Found>, BrokerError> {
         let topic = &*records[0].to;
         let mark = |partition: i32| {
             let store = store(topic, partition);
@@ -88,9 +98,15 @@ impl Clients {
             let offset = Offset::Offset(mark(partition));
             (from.add_partition_offset(topic, partition, offset)).map_err(lost)?;
         }
-        let Some(overwritten) = self.read(&from, records)? else {
-            return Ok(Found::Stored);
+        let mut missing: Missing<'_> = (records.iter())
+            .map(|one| (one.id.as_bytes(), *one))
+            .collect();
+        let Some(overwritten) = self.read(&from, &mut missing)? else {
+            return Ok(Some(Found::Stored));
         };
+        if missing.is_empty() {
+            return Ok(None);
+        }
         for partition in partitions {
             let (first, end) = self.bounds(topic, partition)?;
             if !(first..=end).contains(&mark(partition)) {
@@ -110,8 +126,8 @@ impl Clients {
             }
             (Some(_), None) => false,
         };
-        match records.iter().any(would_be_there) {
-            true => Ok(Found::Absent),
+        match missing.values().any(would_be_there) {
+            true => Ok(Some(Found::Absent)),
             false => Err(BrokerError::Refused(format!(
                 "compaction may have removed its messages from {topic:?}"
             ))),
@@ -135,24 +151,26 @@ impl Clients {
         Ok(())
     }
 
-    /// Reads all partitions to their end. `None` if one of `records` is there. Otherwise, their keys that have occurred.
+    /// Reads all partitions to their end, and takes what is there out of `missing`. `None` if that proves the batch. Otherwise,
+    /// the keys of these messages that have occurred.
     fn read<'a>(
         &self,
         from: &TopicPartitionList,
-        records: &[&'a Record],
+        missing: &mut Missing<'a>,
     ) -> Result<Option<HashSet<&'a [u8]>>, BrokerError> {
-        let ids: HashSet<_> = records.iter().map(|one| one.id.as_bytes()).collect();
+        let records: Vec<&'a Record> = missing.values().copied().collect();
         let keys = records.iter().filter_map(|one| one.key.as_ref());
         let keys: HashSet<_> = keys.map(|key| key.as_bytes()).collect();
         let config = self.settings.consumer(&self.id);
         let reader: BaseConsumer<Events> = self.settings.create(&config).map_err(lost)?;
         reader.assign(from).map_err(lost)?;
         let (mut ended, mut occurred) = (HashSet::new(), HashSet::new());
-        while ended.len() < from.count() {
+        while ended.len() < from.count() && !missing.is_empty() {
             self.check_open()?;
             match reader.poll(STEP) {
                 Some(Ok(message)) => {
-                    if message.headers().is_some_and(|all| has_id(all, &ids)) {
+                    let found = message.headers().and_then(|all| take(all, missing));
+                    if found.is_some_and(|one| !one.is_of_row()) {
                         return Ok(None);
                     }
                     occurred.extend(message.key().and_then(|key| keys.get(key)));
@@ -166,11 +184,12 @@ impl Clients {
     }
 }
 
-/// Whether a message has one of these ids. The library panics at a header whose name is not UTF-8, which Kafka allows.
-fn has_id(headers: &BorrowedHeaders, ids: &HashSet<&[u8]>) -> bool {
+/// Takes the record with the id of a message. The library panics at a header whose name is not UTF-8, which Kafka allows.
+fn take<'a>(headers: &BorrowedHeaders, missing: &mut Missing<'a>) -> Option<&'a Record> {
     (0..headers.count())
         .filter_map(|index| survive_panic(|| headers.try_get(index))?)
-        .any(|one| one.key == ID && one.value.is_some_and(|id| ids.contains(id)))
+        .filter(|one| one.key == ID)
+        .find_map(|one| missing.remove(one.value?))
 }
 
 /// Refused if asking again would not help.

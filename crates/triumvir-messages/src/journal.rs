@@ -19,7 +19,8 @@ use crate::{Mark, part};
 
 /// The messages, as JSON, by transaction and by their number in it.
 const CONTENT: TableDefinition<'_, (u128, u32), &str> = TableDefinition::new("messages_content");
-/// The keys of those whose part had the field `batch`, unless their id says the same. The values are empty.
+/// For those whose part had the field `batch`: the id that follows from the row. Without one, the value is empty, or there is
+/// no entry if the id of the transaction says that it is a batch.
 const MERGED: TableDefinition<'_, (u128, u32), &str> = TableDefinition::new("messages_merged");
 /// The outbox: the keys of the committed messages that the broker has not confirmed.
 const OUTBOX: TableDefinition<'_, u64, (u128, u32)> = TableDefinition::new("messages_outbox");
@@ -116,6 +117,11 @@ impl Waiting {
     pub(crate) fn txn(&self) -> TxnId {
         TxnId::from_u128(self.key.0)
     }
+
+    /// The id that follows from its transaction, even if the message has that of its row.
+    pub(crate) fn id_in_txn(&self, participant: &str) -> String {
+        part::id(self.txn(), participant, self.key.1)
+    }
 }
 
 impl Journal {
@@ -178,19 +184,22 @@ impl Journal {
         Ok(undecided)
     }
 
-    /// Stores the messages of a transaction, together with the vote.
+    /// Stores the messages of a transaction, together with the vote. Only a batch has `ids`.
     pub(crate) fn prepare(
         &self,
         txn: TxnId,
         texts: Vec<String>,
         size: Size,
-        is_batch: bool,
+        ids: Vec<String>,
     ) -> Write {
-        Write::new(bytes(size), move |write| {
+        let more: usize = ids.iter().map(String::len).sum();
+        Write::new(bytes(size).saturating_add(more), move |write| {
             for (number, text) in (1..).zip(&texts) {
                 write.insert(CONTENT, (txn.as_u128(), number), text.as_str())?;
-                if is_batch && !says_batch(txn) {
-                    write.insert(MERGED, (txn.as_u128(), number), "")?;
+            }
+            for (number, id) in (1..).zip(&ids) {
+                if !id.is_empty() || !says_batch(txn) {
+                    write.insert(MERGED, (txn.as_u128(), number), id.as_str())?;
                 }
             }
             Ok(())
@@ -423,16 +432,17 @@ impl Journal {
         let text = content.get(key)?;
         let text = text.ok_or_else(|| corrupted("it is missing"))?;
         let message = part::read(text.value(), txn, &self.participant, number);
+        let mut message = message.map_err(|why| corrupted(&why))?;
+        let listed = merged.map(|table| table.get(key)).transpose()?.flatten();
+        if let Some(id) = listed.as_ref().filter(|id| !id.value().is_empty()) {
+            id.value().clone_into(&mut message.id);
+        }
         Ok(Waiting {
             number: place,
-            message: message.map_err(|why| corrupted(&why))?,
+            message,
             size: Size::of(text.value()),
             key,
-            is_listed: merged
-                .map(|table| table.get(key))
-                .transpose()?
-                .flatten()
-                .is_some(),
+            is_listed: listed.is_some(),
         })
     }
 }

@@ -13,6 +13,7 @@
 //!
 //! A crash between the broker's confirmation and the journal leaves a message in the outbox that is
 //! already published. Each message therefore has an id that never changes: `<txn>/<participant>/<n>`.
+//! For the row of an application's outbox, a UUID that follows from the row takes the place of the transaction.
 //!
 //! If the journal is in a database, the outbox is there too, and a standby goes on with it.
 //!

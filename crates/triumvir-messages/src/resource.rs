@@ -150,17 +150,18 @@ impl<B: Broker> Messages<B> {
 }
 
 impl<B: Broker> Shared<B> {
-    /// Checks the messages of a part. Returns their JSON documents, their size, and whether they are the batch of an outbox.
+    /// Checks the messages of a part. Returns their JSON documents, their size, and the ids that [`part::split`] gives.
     async fn check(
         &self,
         txn: TxnId,
         payload: &[u8],
-    ) -> Result<(Vec<String>, Size, bool), Refusal> {
+    ) -> Result<(Vec<String>, Size, Vec<String>), Refusal> {
         if self.inherited.contains(txn) {
             let detail = "a former journal has voted on this transaction";
             return Err(Refusal::new("interrupted", detail).retryable());
         }
-        let (texts, is_batch) = part::split(payload)?;
+        let (texts, ids) = part::split(payload, &self.participant)?;
+        let is_batch = !ids.is_empty();
         let (mut messages, mut size) = (Vec::new(), Size::default());
         for (number, text) in (1..).zip(&texts) {
             let message = part::read(text, txn, &self.participant, number);
@@ -183,11 +184,7 @@ impl<B: Broker> Shared<B> {
                 checked => checked.map_err(|refusal| part::blame(refusal, None, is_batch))?,
             }
         }
-        Ok((
-            texts.into_iter().map(str::to_owned).collect(),
-            size,
-            is_batch,
-        ))
+        Ok((texts.into_iter().map(str::to_owned).collect(), size, ids))
     }
 
     /// A receiver may use only as much room as is still free. So one that is down always leaves room for the others.
@@ -343,18 +340,14 @@ impl<B: Broker> Resource for Messages<B> {
     }
 
     async fn prepare(&self, branch: BranchId, work: Payload) -> Result<Prepared, Refusal> {
-        let (texts, size, is_batch) = self.shared.check(branch.txn, &work).await?;
-        if !is_batch && !says_batch(branch.txn) {
+        let (texts, size, ids) = self.shared.check(branch.txn, &work).await?;
+        if ids.is_empty() && !says_batch(branch.txn) {
             self.shared.mark(OTHERS).await;
         }
         self.shared.usage.reserve(branch.txn, size)?;
         Ok(Prepared::Yes {
             results: Payload::from([]),
-            write: Some(
-                self.shared
-                    .journal
-                    .prepare(branch.txn, texts, size, is_batch),
-            ),
+            write: Some(self.shared.journal.prepare(branch.txn, texts, size, ids)),
         })
     }
 

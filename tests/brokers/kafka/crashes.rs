@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use triumvir_client::{Publish, TxnId, publish};
+use triumvir_client::{Publish, TxnId, payload, publish};
 
 use super::judge::{Isolation, Judge, jars};
 use super::shop::{Asked, ORDERS, Shop};
@@ -46,6 +46,9 @@ pub(super) async fn all(shop: &mut Shop) -> anyhow::Result<()> {
     the_topic_replaces_the_receipt(shop)
         .await
         .context("no receipt")?;
+    a_repeated_row_proves_no_batch(shop)
+        .await
+        .context("repeated row")?;
     a_foreign_record_is_passed_over(shop)
         .await
         .context("foreign record")?;
@@ -103,6 +106,33 @@ async fn the_topic_replaces_the_receipt(shop: &mut Shop) -> anyhow::Result<()> {
     }
     shop.check().await?;
     shop.judge.wait_stored("compacted", &wanted).await
+}
+
+/// The search of a topic meets the id of an outbox's row, from an earlier delivery. The rest of the batch must not be lost.
+async fn a_repeated_row_proves_no_batch(shop: &mut Shop) -> anyhow::Result<()> {
+    shop.judge.create("rows", 1, &[]).await?;
+    let txn = shop.publish(publish("rows", "first")).await?;
+    let mut wanted = vec![first_of(txn, "first")];
+    for (step, numbers) in [(AFTER_STORED, &["1"][..]), (BEFORE_SENT, &["1", "2"][..])] {
+        let (mut rows, mut messages) = (Vec::new(), Vec::new());
+        for number in numbers {
+            let row = format!("00000000-0000-8000-8000-00000000000{number}");
+            wanted.push((format!("{row}/{EVENTS}/1"), (*number).to_owned()));
+            rows.push(json!([row, 1]));
+            messages.push(json!({"to": "rows", "data": number}));
+        }
+        let part = json!({"batch": true, "rows": rows, "publish": messages}).to_string();
+        shop.drain().await?;
+        shop.restart(&format!("{step}=return(kill)"), &[]).await?;
+        let batch = shop.system.client.transaction().at(EVENTS, payload(part));
+        let asked = tokio::spawn(batch.commit());
+        shop.system.wait_killed(&shop.adapter).await?;
+        shop.delete_receipts().await?;
+        shop.restart("", &[]).await?;
+        asked.await??;
+    }
+    shop.check().await?;
+    shop.judge.wait_stored("rows", &wanted).await
 }
 
 /// The search of a topic meets a record whose header the client library cannot read.

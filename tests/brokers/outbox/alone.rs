@@ -1,11 +1,13 @@
 //! A database that uses only its outbox needs nothing of XA, and goes on by itself when it has lost writes.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, ensure};
 use triumvir_client::payload;
 use triumvir_tests::{Setup, wait};
 
 use super::rig::{ORDERS, Rig, Server, message};
-use crate::brokers::nats::EVENTS;
+use crate::brokers::nats::{EVENTS, Shop};
 
 const ONLY: &str = "--adapters-outbox-only";
 
@@ -31,22 +33,33 @@ enum Restore {
     Dump,
 }
 
-/// The journal of the broker is in the database, too. That loses the delivery of one row.
-async fn lose_writes(server: Server, flags: &[&str], restore: Restore) -> anyhow::Result<Rig> {
+/// The journal of the broker is in the database, too.
+async fn start(server: Server, flags: &[&str]) -> anyhow::Result<Rig> {
     let setup = Setup::new()
         .one_replica()
         .hosted(&[ORDERS])
         .replicas_with(&[&["--outbox", "orders=events"], flags].concat())
         .args_of(EVENTS, &["--journal", &server.url()]);
-    let mut rig = Rig::start(server, setup).await?;
+    Rig::start(server, setup).await
+}
+
+/// Waits until the stream has `all` messages, and no journal has work left.
+async fn settle(rig: &mut Rig, all: &[&str]) -> anyhow::Result<()> {
+    rig.wait_stream(all).await?;
+    rig.wait_no_batch().await?;
+    rig.system.wait_none_listed(EVENTS).await?;
+    rig.system.wait_settled().await?;
+    Ok(())
+}
+
+/// Loses the delivery of one row.
+async fn lose_writes(server: Server, flags: &[&str], restore: Restore) -> anyhow::Result<Rig> {
+    let mut rig = start(server, flags).await?;
     let (mut all, file) = (Vec::new(), tempfile::NamedTempFile::new()?);
     for data in ["first", "lost"] {
         all.push(data);
         rig.sql(&message("orders.new", "a", data)).await?;
-        rig.wait_stream(&all).await?;
-        rig.wait_no_batch().await?;
-        rig.system.wait_none_listed(EVENTS).await?;
-        rig.system.wait_settled().await?;
+        settle(&mut rig, &all).await?;
         match restore {
             Restore::Files => copy_data(&mut rig.server, data == "lost").await?,
             Restore::Dump => rig.server.dump(file.path(), data == "lost").await?,
@@ -83,13 +96,45 @@ async fn mysql_goes_on_after_a_dump_is_restored() -> anyhow::Result<()> {
     goes_on(Server::mysql().await?, &[ONLY], Restore::Dump).await
 }
 
+/// Proves: a row that is delivered again keeps its id. A new row gets another one, although it has the number and the part
+/// of a lost row.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_row_keeps_its_id() -> anyhow::Result<()> {
+    let mut rig = start(Server::postgres().await?, &[]).await?;
+    rig.sql(&message("orders.new", "a", "first")).await?;
+    settle(&mut rig, &["first"]).await?;
+    let again = message("orders.new", "a", "again");
+    let held = format!("begin; {again}; update triumvir_outbox set state = 'bad'; commit");
+    rig.sql(&held).await?;
+    let new = message("orders.new", "a", "new");
+    let release = format!("begin; update triumvir_outbox set state = 'ready'; {new}; commit");
+    copy_data(&mut rig.server, false).await?;
+    rig.sql(&release).await?;
+    settle(&mut rig, &["first", "again", "new"]).await?;
+    copy_data(&mut rig.server, true).await?;
+    rig.sql(&release).await?;
+    wait(
+        "one id for the restored row, and two for the new ones",
+        async || {
+            let stored = Shop::stored(&rig.broker.url()).await?;
+            let ids = |data: &str| {
+                let own = stored.iter().filter(|(_, own)| own == data);
+                own.map(|(id, _)| id).collect::<BTreeSet<_>>().len()
+            };
+            let is_right = ids("again") == 1 && ids("new") == 2;
+            Ok(is_right.then_some(()).ok_or(stored))
+        },
+    )
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_can_prepare_waits_for_an_operator() -> anyhow::Result<()> {
     let server = triumvir_testkit::Postgres::start(&[]).await?;
-    let rig = lose_writes(Server::Postgres(server), &[], Restore::Files).await?;
+    let mut rig = lose_writes(Server::Postgres(server), &[], Restore::Files).await?;
     rig.wait_finding("journal go-on").await?;
-    // Much longer than a journal that goes on by itself waits.
-    tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+    let decided = "may not go on by itself";
+    rig.system.wait_adapter_logged(ORDERS, decided).await?;
     rig.wait_rows("ready:1").await
 }
 

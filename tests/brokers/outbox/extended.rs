@@ -2,10 +2,12 @@
 
 use anyhow::ensure;
 use serde_json::json;
-use triumvir_tests::Setup;
+use triumvir_tests::{Setup, wait};
 
-use super::rig::{Rig, Server, insert, message};
+use super::broker::{Broker, TO};
+use super::rig::{ORDERS, Rig, Server, insert, message};
 use super::webhooks::{Partner, row, start};
+use crate::brokers::nats::{EVENTS, Shop};
 
 /// The same statement with an earliest time.
 fn not_before(statement: &str, time: &str) -> String {
@@ -54,10 +56,18 @@ async fn rows_wait_for_their_time_and_are_kept(server: Server) -> anyhow::Result
         "{later}"
     );
 
-    for to in ["orders.new", "b"] {
-        let again = ["--state", "sent", "--to", to, "--all"];
-        ensure!(rig.outbox("retry", &again).await?["retried"] == 1);
-    }
+    let again = |to| ["--state", "sent", "--to", to, "--all"];
+    ensure!(rig.outbox("retry", &again("b")).await?["retried"] == 1);
+    wait("the duplicate window to end", async || {
+        ensure!(rig.outbox("retry", &again(TO)).await?["retried"] == 1);
+        rig.wait_rows("later:2 sent:3").await?;
+        rig.wait_no_batch().await?;
+        rig.system.wait_none_listed(EVENTS).await?;
+        let stored = Shop::stored(&rig.broker.url()).await?;
+        let is_repeated = matches!(&stored[..], [_, first, second] if first == second);
+        Ok(is_repeated.then_some(()).ok_or(stored))
+    })
+    .await?;
     rig.wait_stream(&["before", "now", "now"]).await?;
     b.wait_confirmed(&["both", "both"]).await?;
     ensure!(b.ids("both").len() == 1 && a.confirmed().len() == 2);
@@ -82,6 +92,31 @@ async fn times_and_kept_rows_in_postgres() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn times_and_kept_rows_in_mysql() -> anyhow::Result<()> {
     rows_wait_for_their_time_and_are_kept(Server::mysql().await?).await
+}
+
+/// Proves: a kept row is sent again with its id, and Artemis does not drop it as a duplicate.
+#[tokio::test(flavor = "multi_thread")]
+async fn artemis_takes_a_kept_row_again() -> anyhow::Result<()> {
+    let flags = ["--outbox", "orders=events", "--adapters-outbox-keep", "1h"];
+    let setup = Setup::new()
+        .one_replica()
+        .hosted(&[ORDERS])
+        .replicas_with(&flags);
+    let rig = Rig::with(Server::postgres().await?, Broker::artemis().await?, setup).await?;
+    let Broker::Artemis(jms, _) = &rig.broker else {
+        anyhow::bail!("the rig has Artemis");
+    };
+    rig.extend().await?;
+    rig.sql(&message(TO, "k", "kept")).await?;
+    rig.wait_rows("sent:1").await?;
+    let first = jms.receive(TO, 1).await?;
+    ensure!(rig.outbox("retry", &["--state", "sent", "--all"]).await?["retried"] == 1);
+    let second = jms.receive(TO, 1).await?;
+    ensure!(
+        first[0]["triumvir_id"] == second[0]["triumvir_id"],
+        "{first:?} {second:?}"
+    );
+    Ok(())
 }
 
 fn of_tenant(table: &str) -> String {

@@ -146,6 +146,8 @@ impl<S: JournalServer> Copy<S> {
             let reported = self.report_loss(why, Vec::new());
             self.pinging(connection, reported).await??;
             self.allow(JournalAction::GoOn, found);
+        } else if self.left_to_operator.replace(Some(state)) != Some(state) {
+            tracing::info!("the journal may not go on by itself, and waits for an operator");
         }
         Ok(())
     }

@@ -66,6 +66,8 @@ pub(super) struct Copy<S: JournalServer> {
     pub(super) permit: RefCell<Option<Permit>>,
     /// The last journal that was refused because it had gone back, and since when.
     pub(super) gone_back: Cell<Option<(JournalState, Instant)>>,
+    /// The last of those that may not go on by itself.
+    pub(super) left_to_operator: Cell<Option<JournalState>>,
     /// Notified when there is a new permit.
     pub(super) is_permitted: Notify,
     /// Keeps the port between the terms, so that its address stays the same. It refuses connections.
@@ -98,6 +100,7 @@ impl<S: JournalServer> Copy<S> {
             holder: Cell::default(),
             permit: RefCell::default(),
             gone_back: Cell::default(),
+            left_to_operator: Cell::default(),
             is_permitted: Notify::new(),
             port: None,
         })

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::cursor::key;
 use super::{Cursor, Ended, PAUSE_MIN, Publisher, reach};
 use crate::journal::Waiting;
-use crate::records::{Blame, Broker, Connection, Failure, Record};
+use crate::records::{Blame, Broker, Connection, Failure, Record, Value};
 use crate::{BrokerError, Mark};
 
 /// How many destinations are known to accept messages.
@@ -82,13 +82,19 @@ impl<B: Broker> Publisher<B> {
         messages: Vec<Waiting>,
     ) -> Published {
         let mut published = Published::default();
-        let (stored, messages): (Vec<_>, Vec<_>) = messages
+        let (stored, mut messages): (Vec<_>, Vec<_>) = messages
             .into_iter()
             .partition(|one| known.stored.remove(&one.message.id));
         stored
             .iter()
             .for_each(|one| known.accept(&self.cursor, &one.message.to));
         published.confirmed = stored;
+        if let Some(name) = connection.duplicate_header() {
+            for one in &mut messages {
+                let id = Value::Text(one.id_in_txn(&self.shared.participant));
+                one.message.headers.insert(name.to_owned(), id);
+            }
+        }
         let (answers, lost) = match connection.has_transactions() {
             true => (self.commit_all(connection, &messages).await, None),
             false => self.send_all(connection, &messages).await,

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 pub use triumvir_wire::document::publish::Value;
 
+pub(crate) use self::record::is_row;
 pub use self::record::{Limits, Record};
 pub use self::undelivered::Undelivered;
 use crate::{BrokerError, Mark, MessagesConfig};
@@ -128,6 +129,13 @@ pub trait Connection: Debug + Send + Sync + 'static {
     /// Whether a connection without receipts has [`send_atomically`](Self::send_atomically) in place of [`send`](Self::send).
     fn has_transactions(&self) -> bool {
         false
+    }
+
+    /// The header by which the broker drops duplicates, if consumers know a message by another one. Each message gets it with
+    /// an id from its transaction, so the broker does not drop a row that an operator sends again.
+    #[doc(hidden)]
+    fn duplicate_header(&self) -> Option<&'static str> {
+        None
     }
 
     /// Stores all of `records` in one transaction, or none. Commits only if `is_holder` succeeds, which is awaited last.

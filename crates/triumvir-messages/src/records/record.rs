@@ -9,7 +9,8 @@ use super::Value;
 /// A message to publish.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// `TXN/PARTICIPANT/NUMBER`: the same for every repetition, and different for all other messages.
+    /// `TXN/PARTICIPANT/NUMBER`: the same for every repetition, and different for all other messages. For the row of an
+    /// outbox, `TXN` follows from that row.
     pub id: String,
     /// Where it goes: a topic or a queue, for example.
     pub to: String,
@@ -30,6 +31,13 @@ impl Record {
         self.id.split('/').next().unwrap_or_default()
     }
 
+    /// Whether its id follows from the row of an outbox. The broker may then have that id from an earlier delivery of the row.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_row(&self) -> bool {
+        is_row(self.txn())
+    }
+
     /// Its size: the id, the key, the content, and each header with four more bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -42,6 +50,16 @@ impl Record {
                 .chain(headers)
                 .sum::<usize>()
     }
+}
+
+/// Whether `origin` is a UUID of version 8, which stands for a row. Those of transactions have version 7.
+pub(crate) fn is_row(origin: &str) -> bool {
+    let is_right = |(at, sign): (usize, u8)| match at {
+        8 | 13 | 18 | 23 => sign == b'-',
+        14 => sign == b'8',
+        _ => sign.is_ascii_hexdigit(),
+    };
+    origin.len() == 36 && origin.bytes().enumerate().all(is_right)
 }
 
 /// What a destination demands of each message. The journal stores it as JSON.

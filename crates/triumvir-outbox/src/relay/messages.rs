@@ -7,7 +7,7 @@ use triumvir_wire::document::publish::{Blame, MESSAGES_MAX, Record, Value};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 use triumvir_wire::released;
 
-use super::Relay;
+use super::{Relay, ids};
 use crate::part::{self, Message};
 use crate::table::{Answer, Row, Table};
 
@@ -15,6 +15,8 @@ const BEGIN: &str = r#"{"publish":["#;
 const END: &str = "]}";
 /// Follows the first brace of the part.
 const BATCH: &str = r#""batch":true,"#;
+/// What a row adds to the field `rows` at most. That field itself needs less.
+const ROW_BYTES: usize = 48;
 /// How many refusals are remembered.
 const REFUSALS_MAX: usize = 1000;
 
@@ -101,6 +103,9 @@ impl<T: Table> Relay<T> {
         if batch.is_empty() {
             return Ok(true);
         }
+        if says_batch && self.names_rows {
+            name_rows(&mut part, &self.shared.name, batch);
+        }
         let transaction = self.shared.client.transaction();
         let transaction = transaction.at(self.at.name(), payload(part));
         let rows = batch.iter().map(row_of);
@@ -150,7 +155,7 @@ impl<T: Table> Relay<T> {
                 why: detail.to_owned(),
             },
             Err(_) if says_batch => {
-                self.has_released_adapter = true;
+                (self.has_released_adapter, self.has_keys) = (true, None);
                 return Ok(());
             }
             Err(_) => released::blame(detail),
@@ -181,15 +186,25 @@ fn row_of<'a>((row, _): &Admitted<'a>) -> &'a Row {
     row
 }
 
+/// Adds the field `rows`, with the id of each row and the number of its messages. Only a row that fills a part alone can
+/// lack the room.
+fn name_rows(part: &mut String, database: &str, batch: &[Admitted<'_>]) {
+    let entry = |(row, own): &Admitted<'_>| (ids::of(database, row), own.len());
+    let rows: Vec<_> = batch.iter().map(entry).collect();
+    let field = format!(r#""rows":{},"#, serde_json::json!(rows));
+    if part.len() + field.len() <= PAYLOAD_BYTES_MAX {
+        part.insert_str(1, &field);
+    }
+}
+
 /// The part with the messages of as many rows as fit, and the number of these rows. No row is split.
 fn merge(rows: &[Admitted<'_>]) -> (String, usize) {
     let (mut part, mut messages, mut count) = (BEGIN.to_owned(), 0, 0);
     for (_, own) in rows {
         let bytes: usize = own.iter().map(|message| message.json.len() + 1).sum();
         messages += own.len();
-        if count > 0
-            && (messages > MESSAGES_MAX
-                || part.len() + bytes + END.len() + BATCH.len() > PAYLOAD_BYTES_MAX)
+        let around = END.len() + BATCH.len() + (count + 2) * ROW_BYTES;
+        if count > 0 && (messages > MESSAGES_MAX || part.len() + bytes + around > PAYLOAD_BYTES_MAX)
         {
             break;
         }

@@ -3,6 +3,7 @@
 mod finish;
 mod floor;
 mod held;
+mod ids;
 mod messages;
 mod route;
 mod sagas;
@@ -50,6 +51,10 @@ struct Relay<T> {
     refusals: Refusals,
     /// The broker's adapter has refused the field `batch`, as those up to ebf3a2f2 do.
     has_released_adapter: bool,
+    /// The incarnation of that adapter. A later one may have been upgraded.
+    incarnation: u64,
+    /// Whether the ids of messages may follow from their rows.
+    names_rows: bool,
     /// How many rows the next batch may have.
     limit: usize,
     /// Whether the destination carries keys. `None` until the cluster has been asked.
@@ -59,7 +64,7 @@ struct Relay<T> {
     last_row: Instant,
     /// Set if the destination sends webhooks.
     courier: Option<Courier>,
-    /// When to ask again whether it can do that without batches.
+    /// When to ask again whether the cluster and the destination have been upgraded.
     ask_again: Option<Instant>,
     /// When the courier reads the table next, and when to look for rows whose time has come.
     next_read: Instant,
@@ -78,6 +83,8 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         held: Held::default(),
         refusals: Refusals::default(),
         has_released_adapter: false,
+        incarnation: 0,
+        names_rows: false,
         limit: MESSAGES_MAX,
         has_keys: None,
         applied: None,

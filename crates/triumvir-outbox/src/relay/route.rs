@@ -14,7 +14,7 @@ const NO_BROKERS: [&str; 4] = ["postgres", "mariadb", "kv", "service"];
 /// The kinds of brokers whose messages have no keys.
 const WITHOUT_KEYS: [&str; 2] = ["nats", "rabbitmq"];
 const WEBHOOK: &str = "webhook";
-/// How often a cluster that is being upgraded is asked whether webhooks still need batches.
+/// How often a cluster that is being upgraded is asked whether that has ended.
 const ASK_EVERY: Duration = Duration::from_secs(10);
 
 impl<T: Table> Relay<T> {
@@ -72,7 +72,15 @@ impl<T: Table> Relay<T> {
         };
         // Batches know nothing of notes, so operators must not split rows meanwhile.
         self.progress().has_receivers = link.is_some();
-        self.ask_again = (kind == WEBHOOK && link.is_none()).then(|| Instant::now() + ASK_EVERY);
+        self.has_released_adapter &= self.incarnation == own.incarnation;
+        self.incarnation = own.incarnation;
+        // The adapter in a replica of an earlier release would repeat a message under another id.
+        self.names_rows = status.feature_level >= DELIVERY_LEVEL;
+        let is_upgraded = match kind == WEBHOOK {
+            true => link.is_some(),
+            false => self.names_rows && !self.has_released_adapter,
+        };
+        self.ask_again = (!is_upgraded).then(|| Instant::now() + ASK_EVERY);
         match (link, &mut self.courier) {
             (Some(link), Some(courier)) => courier.link.replace(link),
             (link, courier) if link.is_some() || courier.is_some() => {
