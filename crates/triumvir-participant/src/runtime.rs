@@ -331,7 +331,7 @@ impl Parts {
                 Err(error) => return error,
             };
             // The owner task is gone only when the process is about to stop.
-            let accepted = Input::Registered(registration, left.carried);
+            let accepted = Input::Registered(registration, left.open);
             let _ = context.inbox.send(accepted).await;
             health.set_service_status("", ServingStatus::Serving).await;
             let sessions = sessions::keep_all(context.clone(), registration);

@@ -3,10 +3,20 @@
 use anyhow::ensure;
 use triumvir_client::draw_txn;
 use triumvir_testkit::{Cluster, ProcessName};
-use triumvir_tests::{FIRST, Setup, Shop, System, replicas, stock, wait};
+use triumvir_tests::{FIRST, Setup, Shop, System, gid, replicas, stock, wait};
 use triumvir_wire::v1::{Fault, InjectRequest, ParticipantCopies, State};
 
 use super::shop::{log_of, order};
+
+const SAVE: [&str; 2] = [
+    "create table saved_state as table triumvir_participant",
+    "create table saved_journal as table triumvir_journal",
+];
+const RESTORE: [&str; 3] = [
+    "truncate triumvir_participant, triumvir_journal",
+    "insert into triumvir_participant table saved_state",
+    "insert into triumvir_journal table saved_journal",
+];
 
 /// Waits until the copies of `stock` at `replica` are as wanted.
 async fn wait_copies(
@@ -57,23 +67,14 @@ async fn a_journal_that_has_gone_back_is_refused() -> anyhow::Result<()> {
     shop.prepare_both(txn).await?;
     let asked = shop.begin_commit(txn);
     shop.system.cluster.wait_stopped(&stock()).await?;
-    let save = [
-        "create table saved_state as table triumvir_participant",
-        "create table saved_journal as table triumvir_journal",
-    ];
-    shop.server.psql("stock", &save).await?;
+    shop.server.psql("stock", &SAVE).await?;
     shop.system.cluster.resume(&stock())?;
     asked.await??;
     shop.system.wait_state(txn, State::Ended).await?;
 
     let all = [&replicas()[..], &[stock()]].concat();
     shop.system.cluster.kill_all(&all).await?;
-    let restore = [
-        "truncate triumvir_participant, triumvir_journal",
-        "insert into triumvir_participant table saved_state",
-        "insert into triumvir_journal table saved_journal",
-    ];
-    shop.server.psql("stock", &restore).await?;
+    shop.server.psql("stock", &RESTORE).await?;
     let system = &mut shop.system;
     for process in &all {
         system.cluster.restart(process)?;
@@ -102,6 +103,42 @@ async fn a_journal_that_has_gone_back_is_refused() -> anyhow::Result<()> {
     shop.commit(next).await?;
     shop.wait_nothing_prepared().await?;
     shop.check(next, true).await
+}
+
+/// Proves: the database loses only a vote, for a commit that is still open. The journal has the right number, and a transaction
+/// with a higher id. It is refused nevertheless, and the work stays prepared for the operator.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_that_lacks_the_vote_of_an_open_commit_is_refused() -> anyhow::Result<()> {
+    let setup = Setup::no_timeouts()
+        .journal("stock", "database")
+        .failpoints(stock(), "participant::before-commit=1*off->1*return(stop)");
+    let mut shop = Shop::open_with(setup).await?;
+    let mut txns = [draw_txn(), draw_txn()];
+    txns.sort_unstable();
+    let [open, ended] = txns;
+    shop.prepare_both(ended).await?;
+    shop.commit(ended).await?;
+    shop.system.wait_state(ended, State::Ended).await?;
+    shop.prepare_both(open).await?;
+    shop.server.psql("stock", &SAVE).await?;
+    let asked = shop.begin_commit(open);
+    shop.system.cluster.wait_stopped(&stock()).await?;
+    shop.system.cluster.kill(&stock()).await?;
+    asked.await??;
+
+    shop.server.psql("stock", &RESTORE).await?;
+    shop.system.cluster.restart(&stock())?;
+    wait_copies(&mut shop.system, &FIRST, |copies| {
+        let mut troubles = copies.troubles.iter();
+        troubles.any(|copy| copy.why.contains("lacks the vote"))
+    })
+    .await?;
+    ensure!(shop.prepared().await? == [gid("stock", open)]);
+
+    let go_on = ["journal", "go-on", "stock", "--because", "a test"];
+    shop.system.run_ok(&go_on).await?;
+    shop.wait_nothing_prepared().await?;
+    shop.check(open, true).await
 }
 
 /// Proves: all replicas and the holder are lost, and only the holder knew that the transaction is committed. Its standby

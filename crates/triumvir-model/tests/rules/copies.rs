@@ -41,6 +41,12 @@ const RESTORE: Bounds = Bounds {
     ..PREPARED
 };
 
+const LOST_VOTE: Bounds = Bounds {
+    fault: Some(Fault::RestoreBeforeVote),
+    number_max: 3,
+    ..RESTORE
+};
+
 fn search(bounds: Bounds, until: HasDiscoveries) -> impl Checker<Copies> {
     let checker = Copies::new(bounds).checker().target_state_count(STATES_MAX);
     let found = checker.finish_when(until).spawn_bfs().join();
@@ -84,6 +90,11 @@ fn a_restored_journal_does_no_harm() {
         number_max,
         ..RESTORE
     });
+}
+
+#[test]
+fn neither_does_one_that_lacks_the_vote_of_an_open_commit() {
+    sound(LOST_VOTE);
 }
 
 #[test]
@@ -134,6 +145,7 @@ violations! {
     c09_orphan_record: without(Rule::OrphanRecord, PREPARED) => AGREEMENT;
     c10_number: without(Rule::Number, RESTORE) => AGREEMENT;
     c10_number_after_check: without(Rule::NumberAfterCheck, RESTORE) => AGREEMENT;
+    c10_open_votes: without(Rule::OpenVotes, LOST_VOTE) => AGREEMENT;
 }
 
 // docs/internals/protocol.md, "Known limits". No rule is switched off.

@@ -13,11 +13,16 @@ use triumvir_storage::StorageError;
 use triumvir_wire::ids;
 
 use super::Driver;
+use crate::Write;
 use crate::driver::erased::AnyResource;
-use crate::journal::Contents;
+use crate::journal::{Contents, JournalEntry};
 use crate::members::context::Input;
 use crate::resource::ResourceError;
 use crate::tables::{self, RECENT_MAX, Rows, Wanted};
+
+/// A vote does not raise the journal's number, so that does not show this loss.
+const LOST_VOTE: &str = "the journal lacks the vote for a transaction whose commit is recorded: the database was restored, or \
+    a failover has lost writes";
 
 /// The time in which this process holds the database's lock.
 #[derive(Debug)]
@@ -93,6 +98,20 @@ impl Driver {
                     tracing::error!(%txn, "the database does not show whether this transaction was committed")
                 }
             }
+        }
+    }
+
+    /// Ends the term if the journal lacks a transaction on which it has `voted`. It would refuse that, while others commit it.
+    pub(super) async fn check_votes(&mut self, mut voted: Vec<TxnId>) {
+        // A cluster that was restored can have an open record of a transaction whose row has long been deleted.
+        voted.retain(|txn| self.term.is_some() && *txn > self.participant.horizon().0);
+        self.load_rows(voted.clone()).await;
+        let branches = self.participant.branches();
+        if let Some(txn) = voted.iter().find(|txn| !branches.contains_key(txn)) {
+            tracing::error!(%txn, "{LOST_VOTE}");
+            let damage = Write::of(JournalEntry::Damage(LOST_VOTE));
+            // The writer's failure ends the term.
+            let _ = self.submitter.writes().force(damage).await;
         }
     }
 

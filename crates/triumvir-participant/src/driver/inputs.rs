@@ -33,7 +33,10 @@ impl Driver {
             input => {
                 match &input {
                     Input::Lost(_) => _ = self.take_over_all().await,
-                    Input::Registered(_, recorded) => self.look_for(recorded.clone()).await,
+                    Input::Registered(_, open) => {
+                        self.check_votes(open.voted.clone()).await;
+                        self.look_for(open.carried.clone()).await;
+                    }
                     _ => {}
                 }
                 self.load_for(&input).await;

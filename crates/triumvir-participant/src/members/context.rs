@@ -34,11 +34,20 @@ pub(crate) struct Registration {
     pub(crate) name_since_millis: u64,
 }
 
+/// The recorded commits that have not ended, and in which this participant has work.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenCommits {
+    /// The application has carried its vote.
+    pub(crate) carried: Vec<TxnId>,
+    /// It has voted itself.
+    pub(crate) voted: Vec<TxnId>,
+}
+
 /// An input of the owner task, which runs the driver.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// The cluster has accepted the data directory and this start. The ids are those of `RegisterResponse.carried`.
-    Registered(Registration, Vec<TxnId>),
+    /// The cluster has accepted the data directory and this start.
+    Registered(Registration, OpenCommits),
     /// An operator drains this participant, or resumes it. The reply has the undecided transactions. It is sent
     /// once the change and all earlier records are durable.
     SetDrained {

@@ -20,8 +20,8 @@ use triumvir_wire::{Code, Failure, ids, v1};
 
 use crate::error::RunError;
 use crate::journal::{Contents, JournalEntry};
-use crate::members::context::Context;
 pub(crate) use crate::members::context::Registration;
+use crate::members::context::{Context, OpenCommits};
 use crate::network::dial;
 use crate::{Write, Writes};
 
@@ -58,8 +58,7 @@ impl Before {
 pub(crate) struct Left {
     /// The participants whose lost data directory this one replaces, if transactions still wait for them.
     pub(crate) replaced: Vec<ParticipantId>,
-    /// See `RegisterResponse.carried`.
-    pub(crate) carried: Vec<TxnId>,
+    pub(crate) open: OpenCommits,
 }
 
 /// Registers this start with the first replica that accepts it. Retries until a replica accepts it or
@@ -136,11 +135,19 @@ async fn register_once(
         name_since_millis: since,
     };
     let replaced = response.replaced.into_iter().map(ParticipantId);
-    let carried = response.carried.iter().map(|txn| ids::txn("carried", txn));
-    let carried = carried.collect::<Result<_, _>>();
+    let txns = |field, txns: &[_]| {
+        let txns = txns
+            .iter()
+            .map(|txn: &prost::bytes::Bytes| ids::txn(field, txn));
+        txns.collect::<Result<_, _>>()
+            .map_err(|error| RunError::Refused(error.into()))
+    };
     let left = Left {
         replaced: replaced.collect(),
-        carried: carried.map_err(|error| RunError::Refused(error.into()))?,
+        open: OpenCommits {
+            carried: txns("carried", &response.carried)?,
+            voted: txns("voted", &response.voted)?,
+        },
     };
     Ok((registration, left))
 }

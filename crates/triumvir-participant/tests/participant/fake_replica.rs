@@ -289,6 +289,7 @@ impl Participants for Service {
             directory: Some(state.directory()),
             replaced: Vec::new(),
             carried: Vec::new(),
+            voted: Vec::new(),
         }))
     }
 

@@ -90,6 +90,8 @@ pub(crate) struct Registered {
     pub(crate) replaced: Vec<ParticipantId>,
     /// The open records of commits for which its vote was carried.
     pub(crate) carried: Vec<TxnId>,
+    /// Those for which it has voted itself.
+    pub(crate) voted: Vec<TxnId>,
 }
 
 /// Why a participant is not registered.

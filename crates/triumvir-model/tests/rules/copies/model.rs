@@ -38,6 +38,7 @@ pub(crate) enum Rule {
     OrphanRecord,
     Number,
     NumberAfterCheck,
+    OpenVotes,
 }
 
 /// What can happen to the database, once.
@@ -49,6 +50,8 @@ pub(crate) enum Fault {
     Restore,
     /// The same while the record is open.
     RestoreWhileOpen,
+    /// It goes back to a state before the vote, while the record is open. It loses no promise: that is a known limit.
+    RestoreBeforeVote,
 }
 
 /// The bounds of a run.
@@ -124,7 +127,7 @@ pub(crate) fn when(condition: bool) -> Option<()> {
 
 impl Bounds {
     pub(crate) fn restores(&self) -> bool {
-        matches!(self.fault, Some(Fault::Restore | Fault::RestoreWhileOpen))
+        self.fault.is_some_and(|fault| fault != Fault::Failover)
     }
 
     fn turn(&self, state: &mut State, has_lock: bool, event: Event) -> Option<()> {
@@ -189,6 +192,9 @@ impl Bounds {
             Step::DatabaseIsRestored => {
                 when(match self.fault? {
                     Fault::RestoreWhileOpen => is_open,
+                    Fault::RestoreBeforeVote => {
+                        is_open && !sent.promise && state.backup?.row == Row::Absent
+                    }
                     Fault::Restore | Fault::Failover => state.number > 0,
                 })?;
                 let backup = state.backup.take()?;

@@ -157,7 +157,9 @@ impl Turn<'_> {
 
     fn register(&mut self) -> Option<()> {
         when(self.bounds.has_cluster && !self.term.is_registered)?;
-        if self.state.primary.number < self.state.number && self.keeps(Rule::Number) {
+        let is_old = self.state.primary.number < self.state.number;
+        let lacks_vote = self.state.record == Record::Open && self.state.primary.row == Row::Absent;
+        if is_old && self.keeps(Rule::Number) || lacks_vote && self.keeps(Rule::OpenVotes) {
             self.term.phase = Phase::Refused;
             return Some(());
         }

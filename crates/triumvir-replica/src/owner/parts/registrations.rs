@@ -162,14 +162,19 @@ fn registered(
     let replaced = all
         .iter()
         .filter(|(_, known)| known.name == own.name && known.replaced && !known.removed);
-    let carried = decisions.open().iter().filter(|(_, open)| {
-        let commits = open.accepted.value == Decision::Commit;
-        commits && open.terms.digest.is_carried() && open.voters.contains(&participant)
-    });
+    let commits = |is_carried| {
+        let own = decisions.open().iter().filter(|(_, open)| {
+            open.accepted.value == Decision::Commit
+                && open.terms.digest.is_carried() == is_carried
+                && open.voters.contains(&participant)
+        });
+        own.map(|(txn, _)| *txn).collect()
+    };
     Registered {
         participant,
         incarnation,
-        carried: carried.map(|(txn, _)| *txn).collect(),
+        carried: commits(true),
+        voted: commits(false),
         name_since_millis: own.name_since_millis,
         replaced: replaced.map(|(id, _)| *id).collect(),
     }

@@ -101,18 +101,15 @@ fn record(request: &v1::RegisterRequest) -> Result<Register, ApiError> {
 }
 
 fn response(shared: &Shared, registered: &Registered) -> v1::RegisterResponse {
+    let bytes = |txns: &[_]| txns.iter().copied().map(ids::txn_bytes).collect();
     v1::RegisterResponse {
         participant: registered.participant.0,
         incarnation: registered.incarnation.0,
         directory: Some(shared.view().directory.wire.clone()),
         name_since_millis: registered.name_since_millis,
         replaced: registered.replaced.iter().map(|id| id.0).collect(),
-        carried: registered
-            .carried
-            .iter()
-            .copied()
-            .map(ids::txn_bytes)
-            .collect(),
+        carried: bytes(&registered.carried),
+        voted: bytes(&registered.voted),
     }
 }
 
