@@ -5,6 +5,7 @@ mod mariadb;
 mod messages;
 mod moves;
 mod postgres;
+mod revocations;
 mod service;
 mod shop;
 pub(crate) mod steps;

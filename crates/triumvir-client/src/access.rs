@@ -56,6 +56,22 @@ impl Client {
         })
     }
 
+    /// Ends a person's sessions of the console. Only a replica may do that. Repeating the call is safe.
+    ///
+    /// # Errors
+    ///
+    /// The cluster did not answer, or lacks the feature level.
+    pub async fn log_out(&self, request: v1::LogOutRequest) -> Result<(), Failure> {
+        let answer = self.access(|mut stub, time| {
+            let request = timed(request.clone(), time);
+            async move { stub.log_out(request).await }
+        });
+        answer
+            .await
+            .map(drop)
+            .map_err(CallError::into_open_question)
+    }
+
     async fn access<T, F>(
         &self,
         send: impl Fn(AccessClient<Link>, Duration) -> F,

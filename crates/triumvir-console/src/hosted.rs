@@ -17,9 +17,10 @@ use axum::routing::{any, get};
 use futures::StreamExt as _;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use triumvir_client::Credentials;
+use triumvir_client::{Client, Credentials};
 use triumvir_login::{BrowserLogin, Callback, Session};
 use triumvir_transport::{Caller, Identity, Proof, Role};
+use triumvir_wire::v1;
 
 use crate::cards::capital;
 use crate::site::{self, Site};
@@ -38,6 +39,8 @@ const ATTEMPTS_BYTES_MAX: usize = 4096;
 const UNUSED: Duration = Duration::from_secs(300);
 /// A longer address would not fit into the cookie.
 const NEXT_MAX: usize = 2000;
+/// How long a logout waits for the cluster before the browser loses its cookie anyway.
+const LOGOUT_WAIT: Duration = Duration::from_secs(3);
 
 struct Hosted {
     login: BrowserLogin,
@@ -104,10 +107,12 @@ impl Hosted {
         let gate = self.credentials.gate();
         let session =
             session.filter(|one| !gate.revocations().was_revoked_after(&one.person, one.began));
+        let session =
+            session.filter(|one| !gate.revocations().is_logged_out(&one.person, one.began));
         match (reads, &*path, session) {
             (true, "login", _) => self.begin(&uri, &headers).await,
             (true, "callback", _) => self.finish(&uri, &headers).await,
-            (false, "logout", _) => self.log_out(cookie(&headers, HINT)).await,
+            (false, "logout", session) => self.log_out(session, cookie(&headers, HINT)).await,
             (_, path, Some(session)) => self.serve(session, path, request).await,
             (true, _, None) if uri.query() != Some("live") => {
                 // The attempt's cookie must be of the host to which the issuer sends the browser back.
@@ -207,8 +212,39 @@ impl Hosted {
         standing.map_err(|failure| failure.detail)
     }
 
-    async fn log_out(&self, hint: Option<&str>) -> Response {
-        let text = "while you are logged in at the issuer, the next login may need no password";
+    /// Lets the cluster end all sessions that the person has now. The call goes on if the cluster or the browser is slow.
+    async fn end_sessions(&self, Session { person, began, .. }: Session) -> anyhow::Result<()> {
+        // The time is rounded up, so that a person changes the cluster's list at most once a second.
+        let now = SystemTime::now()
+            .max(began)
+            .duration_since(SystemTime::UNIX_EPOCH)?;
+        let until = Duration::from_secs(now.as_secs() + 1);
+        let (_, subject) = person.token().unwrap_or_default();
+        let request = v1::LogOutRequest {
+            subject: subject.to_owned(),
+            until_millis: until.as_secs() * 1000,
+        };
+        let client = Client::builder()
+            .replicas(self.replicas.iter().cloned())
+            .credentials(self.credentials.as_itself())
+            .timeout(self.timeout)
+            .build()?;
+        let ended = tokio::spawn(async move { client.log_out(request).await });
+        // The next login must not fall into this second.
+        tokio::time::sleep(until.saturating_sub(now)).await;
+        tokio::time::timeout(LOGOUT_WAIT, ended).await???;
+        Ok(())
+    }
+
+    async fn log_out(&self, session: Option<Session>, hint: Option<&str>) -> Response {
+        let mut text = "while you are logged in at the issuer, the next login may need no password";
+        if let Some(session) = session
+            && let Err(error) = self.end_sessions(session).await
+        {
+            tracing::warn!(%error, "the cluster has not confirmed a logout from the console");
+            text = "the cluster has not confirmed this, so your other sessions, and any copy of this one, may still work. \
+                    To end them, log in and out again later";
+        }
         let page = notice(
             StatusCode::OK,
             "You are logged out",
@@ -222,10 +258,14 @@ impl Hosted {
             .into_response()
     }
 
-    /// The updates of an open page end with the session, or with the person's revocation.
+    /// The updates of an open page end with the session, with a logout, or with the person's revocation.
     async fn serve(
         &self,
-        Session { person, ends, .. }: Session,
+        Session {
+            person,
+            began,
+            ends,
+        }: Session,
         path: &str,
         request: Request,
     ) -> Response {
@@ -245,10 +285,14 @@ impl Hosted {
         if !is_live {
             return response;
         }
-        let lost = self
-            .credentials
-            .gate()
-            .lost(Caller::known(person, Proof::Vouched));
+        let gate = self.credentials.gate();
+        let lost = async move {
+            let caller = Caller::known(person.clone(), Proof::Vouched);
+            tokio::select! {
+                _ = gate.clone().lost(caller) => {}
+                () = gate.revocations().logged_out(&person, began) => {}
+            }
+        };
         let ended = tokio::time::timeout(
             ends.duration_since(SystemTime::now()).unwrap_or_default(),
             lost,

@@ -108,7 +108,9 @@ impl Bounds {
             Record::Register(_) => "REGISTER".into(),
             Record::Remove { participant } => format!("REMOVE {participant}"),
             Record::FeatureLevel(level) => format!("FEATURE-LEVEL {level}"),
-            Record::Audit(_) | Record::Revoke(_) | Record::Allow(_) => "AUDIT".into(),
+            Record::Audit(_) | Record::Revoke(_) | Record::Allow(_) | Record::LogOut(_) => {
+                "AUDIT".into()
+            }
             Record::Failed(_) => "FAILED".into(),
             Record::Drain { .. } => "DRAIN".into(),
             Record::Decide { outcome, .. } => format!("DECIDE {}", value(*outcome)),

@@ -32,7 +32,7 @@ pub use lost::Past;
 pub use outcomes::{Ended, Outcome, Outcomes};
 pub use outside::{ClaimStep, Note, Outside, OutsideResource, Verdict};
 pub use registry::{Registration, RegistrationRefused};
-pub use revocations::{Revocation, Revocations, Revoked};
+pub use revocations::{Logout, Revocation, Revocations, Revoked};
 pub use segments::{Item, SegmentShelf, Segments, Span};
 
 use crate::sagas::Sagas;
@@ -170,7 +170,6 @@ impl Decisions {
                 self.feature_level = level;
                 Effect::FeatureLevel(level)
             }
-            Record::FeatureLevel(_) => Effect::Nothing,
             Record::Audit(entry) => {
                 keep_last(&mut self.audit, Self::AUDIT_MAX, entry.clone());
                 Effect::Audited(entry)
@@ -183,7 +182,7 @@ impl Decisions {
                 self.drains.insert(name.clone(), Drain { index, drained });
                 Effect::Drain(name)
             }
-            Record::Drain { .. } => Effect::Nothing,
+            Record::FeatureLevel(_) | Record::Drain { .. } => Effect::Nothing,
             Record::Loss { name, loss } => self.apply_loss(name, loss),
             Record::Acknowledge(name) => self.apply_acknowledge(name),
             Record::Decide {
@@ -199,6 +198,7 @@ impl Decisions {
             Record::Saga(now, record) => self.apply_saga(now, record),
             Record::Revoke(word) => self.apply_revocation(*word, true),
             Record::Allow(word) => self.apply_revocation(*word, false),
+            Record::LogOut(logout) => self.apply_logout(logout),
         }
     }
 

@@ -99,7 +99,7 @@ pub use decisions::{
 };
 #[doc(hidden)]
 pub use decisions::{
-    Item, Outcome, Outcomes, Revocation, Revocations, Revoked, SegmentShelf, Segments, Span,
+    Item, Logout, Outcome, Outcomes, Revocation, Revocations, Revoked, SegmentShelf, Segments, Span,
 };
 pub use horizon::{Horizon, HorizonNotice};
 pub use id::{DiskId, Epoch, Incarnation, ParticipantId, ReplicaId, TxnId};

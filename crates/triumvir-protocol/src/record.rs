@@ -135,6 +135,9 @@ pub enum Record {
     /// An operator takes that back.
     #[doc(hidden)]
     Allow(Box<crate::Revocation>),
+    /// A person logs out of the console.
+    #[doc(hidden)]
+    LogOut(crate::Logout),
 }
 
 /// A transaction that has failed, and why.

@@ -124,6 +124,8 @@ const TABLE: &[(&str, &[Role])] = &[
     // A hosted adapter repeats the revocations that a restore has lost.
     ("/triumvir.v1.Access/Revoke", &[Operator, Replica]),
     ("/triumvir.v1.Access/ListRevocations", &[Operator, Viewer]),
+    // The console in a replica.
+    ("/triumvir.v1.Access/LogOut", &[Replica]),
 
     ("/triumvir.v1.Support/Collect", &[Operator]),
     ("/triumvir.v1.Chaos/Check", &[Operator]),

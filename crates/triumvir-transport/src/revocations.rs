@@ -63,11 +63,21 @@ impl Revocations {
         }
     }
 
-    /// Takes each half of `list` that is newer than the known one. Operators change it rarely, so this may block for the copy.
+    /// Takes each half of `list` that is newer than the known one. It changes rarely, so this may block for the copy.
     pub fn learn(&self, list: &v1::Revocations) {
+        self.update(|known| known.with(list));
+    }
+
+    /// Takes the revocations of `list` although they are older, if the known ones still have the version `stale`.
+    #[doc(hidden)]
+    pub fn correct(&self, stale: u64, list: &v1::Revocations) {
+        self.update(|known| (known.wire.version == stale).then(|| List::of(list, &known.wire)));
+    }
+
+    fn update(&self, change: impl FnOnce(&List) -> Option<List>) {
         let directories = self.0.directories.lock();
         let directories = directories.unwrap_or_else(PoisonError::into_inner);
-        let Some(list) = self.0.list.borrow().with(list) else {
+        let Some(list) = change(&self.0.list.borrow()) else {
             return;
         };
         let bytes = list.wire.encode_to_vec();
@@ -129,6 +139,32 @@ impl Revocations {
             .any(|(name, at)| is_later(*at) && is_own(name))
     }
 
+    /// Whether a logout has ended the session of `person` that `began` then.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_logged_out(&self, person: &Identity, began: SystemTime) -> bool {
+        let list = self.0.list.borrow();
+        let own = person
+            .token()
+            .and_then(|(_, subject)| list.wire.logouts.get(subject));
+        let until = own
+            .copied()
+            .unwrap_or(0)
+            .max(list.wire.all_logged_out_until_millis);
+        let began = began.duration_since(SystemTime::UNIX_EPOCH);
+        began.unwrap_or_default() < Duration::from_millis(until)
+    }
+
+    /// Waits until [`Self::is_logged_out`].
+    #[doc(hidden)]
+    pub async fn logged_out(&self, person: &Identity, began: SystemTime) {
+        let mut changes = self.0.list.subscribe();
+        while !self.is_logged_out(person, began) {
+            // `self` has the sender.
+            let _ = changes.changed().await;
+        }
+    }
+
     /// Waits until [`Self::check`] fails.
     pub(crate) async fn revoked(&self, caller: &Identity, certificate: Option<&Serial>) -> Failure {
         let mut changes = self.0.list.subscribe();
@@ -148,14 +184,18 @@ impl List {
         let has_revocations = other.version > self.wire.version;
         let has_removals = other.members_version > self.wire.members_version;
         let newer = |is_other| if is_other { other } else { &self.wire };
-        (has_revocations || has_removals).then(|| {
-            let (mut list, removals) = (Self::new(newer(has_revocations)), newer(has_removals));
-            list.wire.members_version = removals.members_version;
-            list.wire
-                .removed_replicas
-                .clone_from(&removals.removed_replicas);
-            list
-        })
+        (has_revocations || has_removals)
+            .then(|| Self::of(newer(has_revocations), newer(has_removals)))
+    }
+
+    /// One half of each list.
+    fn of(revocations: &v1::Revocations, removals: &v1::Revocations) -> Self {
+        let mut list = Self::new(revocations);
+        list.wire.members_version = removals.members_version;
+        list.wire
+            .removed_replicas
+            .clone_from(&removals.removed_replicas);
+        list
     }
 
     /// Leaves out who has revoked whom, and why.
@@ -163,6 +203,8 @@ impl List {
         let mut list = Self::default();
         list.wire.version = full.version;
         list.wire.lifted.clone_from(&full.lifted);
+        list.wire.logouts.clone_from(&full.logouts);
+        list.wire.all_logged_out_until_millis = full.all_logged_out_until_millis;
         for revoked in full.entries.iter().filter_map(|one| one.revoked.clone()) {
             match revoked.kind.clone() {
                 Some(Kind::Name(name)) => list.names.insert(name.to_lowercase()),
@@ -215,6 +257,17 @@ mod tests {
         assert!(refuses("spiffe://shop/operator/other;company;7f3a;Orders"));
         assert!(!refuses("spiffe://shop/participant/orders"));
         assert!(!refuses("spiffe://shop/client/web/orders"));
+    }
+
+    #[test]
+    fn only_the_stale_list_gives_way_to_an_older_one() {
+        let revocations = Revocations::default();
+        let bob = "spiffe://shop/operator/bob".parse().unwrap();
+        revocations.learn(&list(7, Kind::Name("bob".to_owned())));
+        revocations.correct(6, &v1::Revocations::default());
+        assert!(revocations.check(&bob, None).is_err());
+        revocations.correct(7, &v1::Revocations::default());
+        assert!(revocations.check(&bob, None).is_ok());
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    DELIVERY_LEVEL + u32::from(is_successor())
+    LOGOUT_LEVEL + u32::from(is_successor())
 }
 
 /// The feature level since which the log has records of failed transactions.
@@ -118,8 +118,13 @@ pub const CARRIED_LEVEL: u32 = 14;
 pub const AHEAD_LEVEL: u32 = triumvir_protocol::sagas::AHEAD_LEVEL;
 
 /// The feature level since which the row of a webhook stays in its outbox. An earlier relay would send all of it again.
+/// From this level on, the id of a broker's message follows from its row, too.
 #[doc(hidden)]
 pub const DELIVERY_LEVEL: u32 = 16;
+
+/// The feature level since which the log says who has logged out of the console.
+#[doc(hidden)]
+pub const LOGOUT_LEVEL: u32 = 17;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

@@ -1,5 +1,6 @@
 //! The console in the replicas, with requests and answers that no honest browser or issuer would send.
 
+mod logouts;
 mod vendors;
 
 use std::collections::HashMap;

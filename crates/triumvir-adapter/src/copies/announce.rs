@@ -57,6 +57,8 @@ pub(super) struct Contact {
     /// Since when the copy has asked without hearing of one.
     asked: Cell<Option<Instant>>,
     pub(super) is_drained: Cell<bool>,
+    /// The version of the revocations that the copy has from its journal, until the leader has answered.
+    pub(super) recalled: Cell<Option<u64>>,
     /// Whether an operator wants the copy to have no connection to its database.
     pub(super) detached: watch::Sender<bool>,
 }
@@ -214,9 +216,7 @@ impl<S: JournalServer> Copy<S> {
                     continue;
                 };
                 let mut answer = answer.into_inner();
-                if let Some(list) = &answer.revocations {
-                    self.credentials.gate().revocations().learn(list);
-                }
+                self.hear_revocations(&answer);
                 contact.hear(&address, &mut answer);
                 self.notes.send_if_modified(|notes| {
                     notes.is_drained = contact.is_drained.get();

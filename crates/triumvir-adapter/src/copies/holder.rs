@@ -41,6 +41,8 @@ struct Expected {
     /// An ended branch from before the last probe, and all since. A dump from that time has the same `holder`.
     ended: BTreeSet<TxnId>,
     revocations: Kept,
+    /// The version of [`Header::revocations_apart`].
+    revocations_apart: u64,
     due: Instant,
 }
 
@@ -50,6 +52,10 @@ impl Expected {
             holder: header.holder.clone(),
             ended: BTreeSet::new(),
             revocations: header.revocations.clone(),
+            revocations_apart: header
+                .revocations_apart
+                .as_ref()
+                .map_or(0, |list| list.version),
             due: Instant::now() + PROBE_EVERY,
         }
     }
@@ -176,6 +182,8 @@ impl<S: JournalServer> Copy<S> {
             .await?;
         // The dump of a drained database may lock the tables, and must stay the latest state.
         if !self.contact.is_drained.get() {
+            self.store_revocations(connection, &mut expected.revocations_apart)
+                .await?;
             let mut changes = Changes::of_new_holder(&self.address());
             self.write(connection, &changes).await?;
             expected.holder = changes.put_state.pop().map(|row| row.value);

@@ -1,5 +1,5 @@
 //! Keeps the cluster's revocations in the journal. A restore of the cluster loses those that are newer than its backup, and
-//! the holder of a hosted adapter then repeats them.
+//! the holder of a hosted adapter then repeats them. A copy apart has no data directory, so it reads them before it serves.
 
 use std::time::Duration;
 
@@ -19,6 +19,59 @@ const REVOKE_MAX: Duration = Duration::from_secs(1);
 pub(super) type Kept = Option<(Horizon, v1::Revocations)>;
 
 impl<S: JournalServer> Copy<S> {
+    /// Whether this copy checks its callers, and has no replica in its process that keeps the list.
+    fn keeps_own_revocations(&self) -> bool {
+        self.settings.participant.guest().is_none() && self.credentials.are_encrypted()
+    }
+
+    /// Learns the newest revocations in the journal. They count until the leader has answered.
+    pub(super) fn recall_revocations(&self, header: &Header) {
+        let hosted = header.revocations.iter().map(|(_, list)| list);
+        let stored = hosted.chain(&header.revocations_apart);
+        let gate = self.credentials.gate();
+        let known = gate.revocations().list().map_or(0, |list| list.version);
+        if let Some(list) = stored.max_by_key(|list| list.version)
+            && list.version > known
+            && self.keeps_own_revocations()
+        {
+            // The version of the removed replicas is a log index, which begins anew after a restore.
+            gate.revocations().learn(&v1::Revocations {
+                members_version: 0,
+                ..list.clone()
+            });
+            self.contact.recalled.set(Some(list.version));
+        }
+    }
+
+    /// Learns the revocations in a replica's `answer`. The journal may have a higher version and yet be wrong, if it is
+    /// from another cluster or from before a restore. So the leader's list replaces it, but not that of a follower, which may lag.
+    pub(super) fn hear_revocations(&self, answer: &v1::AnnounceResponse) {
+        let (gate, none) = (self.credentials.gate(), v1::Revocations::default());
+        let list = answer.revocations.as_ref().unwrap_or(&none);
+        if answer.standing.as_ref().is_some_and(|one| one.leads)
+            && let Some(recalled) = self.contact.recalled.take()
+        {
+            gate.revocations().correct(recalled, list);
+        }
+        gate.revocations().learn(list);
+    }
+
+    /// Stores the revocations of a copy apart, unless they have the version that is `stored`.
+    pub(super) async fn store_revocations(
+        &self,
+        connection: &mut S::Connection,
+        stored: &mut u64,
+    ) -> Result<(), String> {
+        let list = self.credentials.gate().revocations().list();
+        let list = list.unwrap_or_default();
+        if list.version != *stored && self.keeps_own_revocations() {
+            self.write(connection, &Header::put_revocations_apart(&list))
+                .await?;
+            *stored = list.version;
+        }
+        Ok(())
+    }
+
     /// Takes the next step that brings the cluster's list and the one that is `kept` together.
     pub(super) async fn keep_revocations(
         &self,

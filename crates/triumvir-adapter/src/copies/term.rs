@@ -251,6 +251,7 @@ impl<S: JournalServer> Copy<S> {
             *journal = None;
         }
         let (header, host, panics) = (Header::of(&stored), self.host.clone(), self.panics.clone());
+        self.recall_revocations(&header);
         let tables = Tables {
             stored,
             jobs,

@@ -150,7 +150,9 @@ impl World {
             Record::Register(register) => format!("REGISTER {}", register.name),
             Record::Remove { participant } => format!("REMOVE {participant}"),
             Record::FeatureLevel(level) => format!("FEATURE-LEVEL {level}"),
-            Record::Audit(_) | Record::Revoke(_) | Record::Allow(_) => "AUDIT".into(),
+            Record::Audit(_) | Record::Revoke(_) | Record::Allow(_) | Record::LogOut(_) => {
+                "AUDIT".into()
+            }
             Record::Failed(_) => "FAILED".into(),
             Record::Drain { .. } => "DRAIN".into(),
             Record::Decide { txn, outcome, .. } => {

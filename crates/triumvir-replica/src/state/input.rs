@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use triumvir_protocol::{
-    AbortCause, AuditEntry, Decision, Digest, DiskId, Ended, Incarnation, LogMark, Message,
+    AbortCause, AuditEntry, Decision, Digest, DiskId, Ended, Incarnation, LogMark, Logout, Message,
     ParticipantId, Payload, Record, Register, RegistrationRefused, Reply, TxnId,
 };
 use triumvir_replication::ReplicatedLog;
@@ -419,6 +419,8 @@ pub(crate) enum Input {
     },
     /// Whom operators have shut out.
     ListRevocations(oneshot::Sender<v1::Revocations>),
+    /// A person logs out of the console. Answered when that is applied.
+    LogOut(Logout, oneshot::Sender<()>),
     /// Tell what an application must know before it works in the participants' stores.
     Stores {
         /// The participants whose offers are wanted.

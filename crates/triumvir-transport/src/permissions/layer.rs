@@ -20,6 +20,8 @@ use crate::{Caller, Gate, NotAdmitted, RELAY_METADATA, Role};
 const COMMITS: &str = "/triumvir.v1.Transactions/CommitMany";
 /// The call whose answer goes on for ever.
 const WATCH: &str = "/triumvir.v1.Transactions/Watch";
+/// The call of replicas that does not check the membership itself.
+const LOG_OUT: &str = "/triumvir.v1.Access/LogOut";
 
 /// Wraps the services of a gRPC server, and refuses the calls that the table does not allow.
 #[derive(Clone, Debug, Default)]
@@ -82,7 +84,7 @@ impl Permissions {
         let code = match allowed(request.uri().path()) {
             // The original caller is not at fault, and must try another replica.
             _ if request.headers().contains_key(CALLER_METADATA) => Code::NoLeader,
-            EVERYBODY | [Role::Replica] => return Ok(()),
+            EVERYBODY | [Role::Replica] if request.uri().path() != LOG_OUT => return Ok(()),
             _ => Code::NotPermitted,
         };
         Err(Failure::new(

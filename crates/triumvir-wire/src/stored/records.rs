@@ -100,6 +100,7 @@ impl From<&Record> for v1::Record {
             Record::Saga(now, record) => (None, Kind::Saga(saga_records::wire(*now, record))),
             Record::Revoke(word) => (None, Kind::Revoke((&**word).into())),
             Record::Allow(word) => (None, Kind::Allow((&**word).into())),
+            Record::LogOut(logout) => (None, Kind::LogOut(logout.into())),
         };
         Self {
             txn: txn.map(ids::txn_bytes).unwrap_or_default(),
@@ -230,6 +231,7 @@ impl TryFrom<v1::Record> for Record {
             Kind::Saga(record) => saga_records::read(record)?,
             Kind::Revoke(word) => Self::Revoke(Box::new(word.try_into()?)),
             Kind::Allow(word) => Self::Allow(Box::new(word.try_into()?)),
+            Kind::LogOut(logout) => Self::LogOut(logout.into()),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Revocations in records, snapshots and answers.
 
-use triumvir_protocol::{Revocation, Revocations, Revoked};
+use triumvir_protocol::{Logout, Revocation, Revocations, Revoked};
 
 use crate::v1::revoked::Kind;
 use crate::{WireError, v1};
@@ -51,6 +51,26 @@ impl TryFrom<v1::Revocation> for Revocation {
     }
 }
 
+impl From<&Logout> for v1::record::LogOut {
+    fn from(logout: &Logout) -> Self {
+        Self {
+            subject: logout.subject.to_string(),
+            until_millis: logout.until_millis,
+            at_millis: logout.at_millis,
+        }
+    }
+}
+
+impl From<v1::record::LogOut> for Logout {
+    fn from(logout: v1::record::LogOut) -> Self {
+        Self {
+            subject: logout.subject.into(),
+            until_millis: logout.until_millis,
+            at_millis: logout.at_millis,
+        }
+    }
+}
+
 impl From<&Revocations> for v1::Revocations {
     fn from(all: &Revocations) -> Self {
         Self {
@@ -61,6 +81,12 @@ impl From<&Revocations> for v1::Revocations {
                 .iter()
                 .map(|(name, at)| (name.to_string(), *at))
                 .collect(),
+            logouts: all
+                .logouts
+                .iter()
+                .map(|(subject, until)| (subject.to_string(), *until))
+                .collect(),
+            all_logged_out_until_millis: all.all_logged_out_until_millis,
             ..Self::default()
         }
     }
@@ -80,6 +106,12 @@ impl TryFrom<v1::Revocations> for Revocations {
                 .into_iter()
                 .map(|(name, at)| (name.into(), at))
                 .collect(),
+            logouts: all
+                .logouts
+                .into_iter()
+                .map(|(subject, until)| (subject.into(), until))
+                .collect(),
+            all_logged_out_until_millis: all.all_logged_out_until_millis,
         })
     }
 }

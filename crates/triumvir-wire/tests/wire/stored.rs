@@ -6,7 +6,7 @@ use triumvir_protocol::{
     Digest, DiskId, Effect, Failed, Horizon, Incarnation, Mode, NoReason, ParticipantId,
     ParticipantKind, Record, Register, ReplicaId, Revocation, Revoked, Rules, Terms, TxnId,
 };
-use triumvir_protocol::{Claim, Confirmation, OutsideRecord, Segments};
+use triumvir_protocol::{Claim, Confirmation, Logout, OutsideRecord, Segments};
 use triumvir_wire::stored::segments::Stored;
 use triumvir_wire::stored::{
     StoredError, decode_branch, decode_decisions, decode_records, encode_branch, encode_decisions,
@@ -345,6 +345,28 @@ fn revocations_are_read_back_and_their_version_only_rises() {
     );
 }
 
+/// A logout, and the state after it.
+fn level_17() -> (Vec<Record>, Decisions) {
+    let logout = Record::LogOut(Logout {
+        subject: "bob".into(),
+        until_millis: 3000,
+        at_millis: 2000,
+    });
+    let mut state = Decisions::new(Rules::default());
+    state.apply(1, logout.clone());
+    let mut all = state.revocations().clone();
+    all.all_logged_out_until_millis = 1000;
+    (vec![logout], state.with_revocations(all))
+}
+
+#[test]
+fn logouts_are_read_back() {
+    let (records, state) = level_17();
+    assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
+    let read = decode_decisions(&*encode_decisions(&state), Rules::default()).unwrap();
+    assert_eq!(read, state);
+}
+
 /// A state whose oldest outcomes and commits are on the shelf, and the keys and values of those rows.
 fn level_13() -> (Decisions, Vec<u8>) {
     fn rows<T: Stored + PartialEq + std::fmt::Debug>(segments: &Segments<T>) -> Vec<u8> {
@@ -425,6 +447,8 @@ fn the_formats_are_fixed() {
         format!("level-13-shelf {}", hex(level_13().1)),
         format!("level-15 {}", hex(encode_records(&level_15().0))),
         format!("level-15-state {}", hex(encode_decisions(&level_15().1))),
+        format!("level-17 {}", hex(encode_records(&level_17().0))),
+        format!("level-17-state {}", hex(encode_decisions(&level_17().1))),
     ];
     lines.extend(
         branches()

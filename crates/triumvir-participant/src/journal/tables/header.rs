@@ -15,6 +15,8 @@ const SINCE: &str = "since";
 const DAMAGE: &str = "damage";
 /// The bound of the cluster's last restore in 16 bytes, and then a message `Revocations`.
 const REVOCATIONS: &str = "revocations";
+/// A message `Revocations`.
+const REVOCATIONS_APART: &str = "revocations_apart";
 
 /// What identifies a journal.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -41,9 +43,12 @@ pub struct Header {
     pub damage: Option<String>,
     /// What the holder has written last to show that it can write.
     pub holder: Option<Vec<u8>>,
-    /// The revocations that a holder has last known, and the bound of the last restore of the cluster before that.
+    /// The revocations that a hosted holder has last known, and the bound of the last restore of the cluster before that.
     #[doc(hidden)]
     pub revocations: Option<(Horizon, v1::Revocations)>,
+    /// The revocations that a holder apart has last known. It cannot repeat those of a hosted one, so it leaves them alone.
+    #[doc(hidden)]
+    pub revocations_apart: Option<v1::Revocations>,
     replicas: Option<v1::ReplicaDirectory>,
 }
 
@@ -90,6 +95,9 @@ impl Header {
                 let restored = Horizon(TxnId::from_u128(u128::from_be_bytes(*restored)));
                 Some((restored, v1::Revocations::decode(list).ok()?))
             }),
+            revocations_apart: stored
+                .own(REVOCATIONS_APART)
+                .and_then(|list| v1::Revocations::decode(list).ok()),
             replicas: value(REPLICAS_NAME, "")
                 .and_then(|bytes| v1::ReplicaDirectory::decode(bytes).ok()),
         }
@@ -124,6 +132,16 @@ impl Header {
         .concat();
         Changes {
             put_state: vec![rows::own(REVOCATIONS, value)],
+            ..Changes::default()
+        }
+    }
+
+    /// The write that sets [`revocations_apart`](Self::revocations_apart).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn put_revocations_apart(list: &v1::Revocations) -> Changes {
+        Changes {
+            put_state: vec![rows::own(REVOCATIONS_APART, list.encode_to_vec())],
             ..Changes::default()
         }
     }

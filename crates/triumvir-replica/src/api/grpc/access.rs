@@ -1,13 +1,13 @@
-//! The gRPC service `Access`: who a caller is, and the revocations.
+//! The gRPC service `Access`: who a caller is, the revocations, and the logouts from the console.
 
 use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
-use triumvir_protocol::{Record, Revocation, Revoked};
+use triumvir_protocol::{Logout, Record, Revocation, Revoked};
 use triumvir_transport::{Origin, Role, Serial};
 use triumvir_wire::v1::access_client::AccessClient;
 use triumvir_wire::v1::access_server::Access;
-use triumvir_wire::versions::REVOCATION_LEVEL;
+use triumvir_wire::versions::{LOGOUT_LEVEL, REVOCATION_LEVEL};
 use triumvir_wire::{ApiError, Code, v1};
 
 use crate::api::service::cluster::losses::propose;
@@ -65,6 +65,34 @@ impl AccessService {
             let forwarded = leader.request(request.clone());
             let mut client = AccessClient::new(leader.channel);
             async move { client.revoke(forwarded).await.map(Response::into_inner) }
+        };
+        call.at_leader(shared, local, remote).await
+    }
+
+    async fn end_sessions(
+        &self,
+        call: Call,
+        request: v1::LogOutRequest,
+    ) -> Result<v1::LogOutResponse, ApiError> {
+        let (shared, request) = (&*self.0, &request);
+        if request.subject.is_empty() || request.subject.len() > Record::TEXT_MAX {
+            let detail = format!("a subject has 1 to {} bytes", Record::TEXT_MAX);
+            return Err(ApiError::new(Code::Malformed, detail));
+        }
+        shared.await_level(LOGOUT_LEVEL, "logouts").await?;
+        let local = || async move {
+            let logout = Logout {
+                subject: request.subject.as_str().into(),
+                until_millis: request.until_millis,
+                at_millis: shared.clock.millis(),
+            };
+            shared.ask(|reply| Input::LogOut(logout, reply)).await?;
+            Some(Ok(v1::LogOutResponse {}))
+        };
+        let remote = |leader: Leader| {
+            let forwarded = leader.request(request.clone());
+            let mut client = AccessClient::new(leader.channel);
+            async move { client.log_out(forwarded).await.map(Response::into_inner) }
         };
         call.at_leader(shared, local, remote).await
     }
@@ -171,6 +199,14 @@ impl Access for AccessService {
     ) -> Result<Response<v1::RevokeResponse>, Status> {
         let call = self.call(&request, Code::NoAnswer);
         self.answer(self.change(call, request.into_inner()).await)
+    }
+
+    async fn log_out(
+        &self,
+        request: Request<v1::LogOutRequest>,
+    ) -> Result<Response<v1::LogOutResponse>, Status> {
+        let call = self.call(&request, Code::NoAnswer);
+        self.answer(self.end_sessions(call, request.into_inner()).await)
     }
 
     async fn list_revocations(

@@ -14,6 +14,7 @@ pub(super) mod heuristic_outcomes;
 pub(super) mod holds;
 pub(super) mod journal_orders;
 pub(super) mod lineage;
+pub(super) mod logouts;
 pub(super) mod registrations;
 pub(super) mod removals;
 pub(super) mod restores;
@@ -27,6 +28,7 @@ pub(super) struct OwnerParts {
     pub(super) registrations: registrations::Registrations,
     pub(super) heuristic_outcomes: heuristic_outcomes::HeuristicOutcomes,
     pub(super) audit: audit::Audit,
+    pub(super) logouts: logouts::Logouts,
     pub(super) abort_notices: abort_notices::AbortNotices,
     pub(super) removals: removals::Removals,
     pub(super) drains: drains::Drains,
@@ -48,6 +50,7 @@ impl OwnerParts {
         self.registrations.drop_calls();
         self.heuristic_outcomes.drop_calls();
         self.audit.drop_calls();
+        self.logouts.drop_calls();
         self.abort_notices.drop_calls();
         self.removals.drop_calls();
         self.drains.drop_calls();

@@ -59,6 +59,7 @@ impl Owner {
             Input::Audit { by, action, reply } => parts.audit.on_call(cx, &by, &action, reply),
             Input::Audited(call) => parts.audit.on_record(cx, *call),
             Input::ListRevocations(reply) => drop(reply.send(cx.decisions.revocations().into())),
+            Input::LogOut(logout, reply) => parts.logouts.on_call(cx, logout, reply),
             Input::ListAudit { reply } => drop(reply.send(cx.decisions.audit().clone().into())),
             Input::Remove {
                 selector,

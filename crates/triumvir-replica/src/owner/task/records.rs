@@ -217,6 +217,7 @@ impl Owner {
     fn on_revocations(&mut self) {
         let list = self.decisions.revocations().into();
         self.channels.revocations.learn(&list);
+        self.parts.logouts.on_applied(&self.decisions);
         self.renew_directory();
         self.sessions.send_to_all();
     }
