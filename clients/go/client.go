@@ -51,6 +51,8 @@ type Config struct {
 	OnePhase bool
 	// Strict makes a failed Scan of a registered pgx pool, and a refusal of [Outbox], count as a failed statement. So a
 	// transaction does not commit if you ignore one. To go on after such an error, use an inner transaction.
+	//
+	// It also refuses a signal or a cancel that would be sent at once from inside a transaction: see [SagaHandle.Send].
 	Strict bool
 	// RetryOn names more errors after which the work is retried.
 	RetryOn func(error) bool

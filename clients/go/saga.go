@@ -158,8 +158,11 @@ func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
 
 // Cancel undoes the saga, or is refused because it comes too late. The field Cancel of its result says whether a running
 // step can still prevent that. From feature level 12 on, the retries within one call never reach the saga's successor.
+//
+// It is sent at once, so [Config].Strict refuses it inside a transaction. Call it in a function for
+// [Transaction.OnCommit] or in a [Call], or pass [Independent].
 func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err error) {
-	if err = h.err; err == nil {
+	if err = cmp.Or(h.client.checkAtOnce(ctx, "a cancel", cancelAdvice), h.err); err == nil {
 		e := &cluster.Exchange{Call: cluster.CallChange, Method: "POST", Path: h.path + "/cancel?id=" + cluster.RandomID(), Body: []byte("{}"),
 			Patience: h.client.link.Patience, IsCancel: true}
 		err = h.client.fetch(ctx, e, &saga)

@@ -30,6 +30,8 @@ type shop struct {
 	t *testing.T
 }
 
+func (*shop) config() triumvir.Config { return triumvir.Config{} }
+
 // inBothWorldsOnce has only the fake here.
 func inBothWorldsOnce(t *testing.T, test func(*testing.T, world)) {
 	t.Parallel()

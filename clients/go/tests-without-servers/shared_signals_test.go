@@ -159,3 +159,87 @@ func TestAStepIsRetriedIfTheSagaHasEndedSinceItsSignal(t *testing.T) {
 		equal(t, len(w.queued(waiting, 0)), 0)
 	})
 }
+
+// strict returns the same world with a strict client.
+func (w world) strict() world {
+	config := w.config()
+	if config.Strict = true; w.fake != nil {
+		config.Replicas, config.Transport = nil, w.fake
+	}
+	s := *w.shop
+	s.Client = must(triumvir.New(config))
+	w.t.Cleanup(s.Close)
+	return world{&s, w.ctx, w.fake}
+}
+
+func TestAStrictClientSendsNothingPastItsTransaction(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, lax world) {
+		w := lax.strict()
+		name := newKind()
+		kind, laxKind := w.Client.Saga(name), lax.Client.Saga(name)
+		work(t, kind, triumvir.Plan{Steps: steps(triumvir.Wait{Name: "gate"}, triumvir.WaitAny{Name: "next", Signals: []string{"add"}})})
+		saga := w.start(kind, "1")
+		w.reaches(saga, "waiting")
+		// The keys are patterns for the advice in the error.
+		for advice, send := range map[string]func(Context, *triumvir.Saga) error{
+			`use Transaction.Signal\.`:  func(ctx Context, k *triumvir.Saga) error { return errorOf(k.Handle("1").Send(ctx, adding(0))) },
+			`Transaction.Signal\.`:      func(ctx Context, k *triumvir.Saga) error { return errorOf(k.Handle("1").Signal(ctx, "add", 0)) },
+			"Transaction.SignalOrStart": func(ctx Context, k *triumvir.Saga) error { return errorOf(k.SignalOrStart(ctx, "1", adding(0), nil)) },
+			"OnCommit":                  func(ctx Context, k *triumvir.Saga) error { return errorOf(k.Handle("1").Cancel(ctx)) },
+		} {
+			// It is enough that one of the two clients is strict.
+			for client, k := range map[*triumvir.Client]*triumvir.Saga{w.Client: laxKind, lax.Client: kind} {
+				fails(t, client.Transact(w.ctx, func(ctx Context, _ *Transaction) error {
+					fails(t, send(ctx, k), triumvir.ErrNotPrepared, advice+".*Independent")
+					return nil
+				}), triumvir.ErrNotPrepared, "went on.*"+advice)
+			}
+		}
+		var leftOver Context
+		fails(t, w.Transact(w.ctx, func(ctx Context, _ *Transaction) error { leftOver = ctx; return errOutOfStock }), errOutOfStock, "")
+		fails(t, errorOf(saga.Send(leftOver, adding(0))), triumvir.ErrNotPrepared, "ended")
+		ok(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
+			fails(t, w.Join(w.ctx, txn.ID(), func(ctx Context, _ *Transaction) error {
+				fails(t, errorOf(saga.Send(ctx, adding(0))), triumvir.ErrNotPrepared, "Outbox.Send")
+				fails(t, errorOf(saga.Cancel(ctx)), triumvir.ErrNotPrepared, "service that commits")
+				return nil
+			}), triumvir.ErrNotPrepared, "went on")
+			return nil
+		}))
+		now := must(saga.Describe(w.ctx))
+		equal(t, []any{now.State, len(now.Queued), len(now.Signals)}, []any{"waiting", 0, 0})
+	})
+}
+
+func TestAStrictClientSendsAtOnceWhereThatIsMeant(t *testing.T) {
+	inBothWorldsOnce(t, func(t *testing.T, lax world) {
+		w := lax.strict()
+		kind, saga := w.receiver()
+		_, laxSaga := lax.receiver()
+		fails(t, lax.Transact(w.ctx, func(ctx Context, _ *Transaction) error {
+			return cmp.Or(errorOf(laxSaga.Send(ctx, adding(0))), errOutOfStock)
+		}), errOutOfStock, "")
+		equal(t, w.queued(laxSaga, 1), []string{"0"})
+
+		ok(t, w.Transact(w.ctx, func(ctx Context, txn *Transaction) error {
+			return cmp.Or(
+				errorOf(kind.SignalOrStart(triumvir.Independent(ctx), "waiting", adding(1), nil)),
+				txn.Signal(ctx, saga, adding(2)),
+				txn.OnCommit(func() { must(saga.Send(ctx, adding(3))); must(laxSaga.Cancel(ctx)) }),
+			)
+		}))
+		w.reaches(laxSaga, "undone")
+		careless := triumvir.Step{Name: "careless", Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {
+			if a.Failures() == 0 {
+				fails(t, errorOf(saga.Send(ctx, adding(0))), triumvir.ErrNotPrepared, "Transaction.Signal")
+				fails(t, errorOf(saga.Cancel(ctx)), triumvir.ErrNotPrepared, "Call step")
+			}
+			return a.Failures() > 0, nil
+		}}
+		call := triumvir.Call{Name: "call", Do: func(ctx Context, a *Attempt) (any, error) {
+			return nil, errorOf(saga.Send(ctx, triumvir.Signal{Name: "add", Value: 4, ID: a.Key()}))
+		}}
+		equal(t, compact(w.reaches(w.start(w.kind(careless, call), "1"), "done").Results["careless"]), "true")
+		equal(t, w.queued(saga, 4), []string{"1", "2", "3", "4"})
+	})
+}

@@ -155,3 +155,22 @@ func TestIgnoredErrorsOfGORM(t *testing.T) {
 	}
 	lost.isNowhere(t)
 }
+
+func TestAnIgnoredSignalOfALocalStep(t *testing.T) {
+	s := plainShop(t)
+	s.becomeStrict()
+	w, lost := world{s, limited(t), nil}, newRow()
+	kind, saga := w.receiver()
+	send := local(func(ctx Context, a *Attempt) (any, error) {
+		if a.Failures() > 0 {
+			return nil, a.OnCommit(func() { must(saga.Send(ctx, adding(1))) })
+		}
+		err := s.orders.Write(ctx, lost.n())
+		fails(t, errorOf(saga.Send(ctx, adding(0))), triumvir.ErrNotPrepared, "Outbox.Send")
+		fails(t, errorOf(kind.SignalOrStart(ctx, "waiting", adding(0), nil)), triumvir.ErrNotPrepared, "Outbox.SignalOrStart")
+		return nil, err
+	})
+	w.reaches(w.start(w.kind(send), "1"), "done")
+	equal(t, w.queued(saga, 1), []string{"1"})
+	lost.isNowhere(t)
+}

@@ -52,8 +52,9 @@ export interface Options<D = Databases> {
    */
   onePhase?: boolean;
   /**
-   * In MariaDB and MySQL, the transaction then also fails after a swallowed error of a stream, with a stream that is
-   * still open, and at a write through a statement that mysql2 has prepared before it. Default: `false`.
+   * A transaction then fails at a signal or a cancel that would be sent at once from inside it. In MariaDB and MySQL, it
+   * also fails after a swallowed error of a stream, with a stream that is still open, and at a write through a statement
+   * that mysql2 has prepared before it. Default: `false`.
    */
   strict?: boolean;
 }

@@ -7,7 +7,7 @@ import { checkOptions } from "./common/checks";
 import { Refused, Terminated } from "./common/errors";
 import { type Abortable, Backoff } from "./common/waiting";
 import type { SagaDescription } from "./sagas/description";
-import { drawnId, signalFields, signalIn, type SignalOptions } from "./sagas/signals";
+import { drawnId, refusedAtOnce, signalFields, signalIn, type SignalOptions } from "./sagas/signals";
 
 // How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
 const END_WAIT = 4000;
@@ -50,7 +50,8 @@ export class SagaHandle {
 
   /**
    * Sends a signal at once, even before the saga has reached its wait. For a plain wait, the first signal wins. Those for
-   * a wait with `signals` queue, so pass the same `id` if you retry the call.
+   * a wait with `signals` queue, so pass the same `id` if you retry the call. Inside a transaction, a `strict` client
+   * refuses this form: pass the option `transaction`, or use `independent`.
    */
   signal(name: string, value?: unknown, options?: Omit<SignalOptions, "transaction">): Promise<SagaDescription>;
   /**
@@ -59,7 +60,7 @@ export class SagaHandle {
    */
   signal(name: string, value: unknown, options: SignalOptions): Promise<void>;
   signal(name: string, value?: unknown, options: SignalOptions = {}): Promise<SagaDescription | void> {
-    if (!options?.transaction) return this.signalNow(name, value, options);
+    if (!options?.transaction) return refusedAtOnce(this.client.runner, "signal") ?? this.signalNow(name, value, options);
     const checked = () => {
       checkOptions(options, "signal", "id", "transaction");
       return { saga: this.name, fields: signalFields(name, value, drawnId(options.id)) };
@@ -69,12 +70,14 @@ export class SagaHandle {
 
   /**
    * Undoes the saga, or rejects with `Refused` because it comes too late. The field `cancel` of its result says whether
-   * a running step can still prevent that.
+   * a running step can still prevent that. It is sent at once, so a `strict` client refuses it inside a transaction: call
+   * it in a function for `onCommit` or in a `call` step, or use `independent`.
    */
   cancel(options: Abortable = {}): Promise<SagaDescription> {
     // The id keeps a retry from undoing the successor. Replicas below feature level 12 ignore it.
     const path = `/cancel?id=${randomUUID()}`;
-    return this.ask({ call: "change", method: "POST", path, body: "{}", isAlone: true }, options);
+    const exchange: Exchange = { call: "change", method: "POST", path, body: "{}", isAlone: true };
+    return refusedAtOnce(this.client.runner, "cancel") ?? this.ask(exchange, options);
   }
 
   private async signalNow(name: string, value: unknown, options: SignalOptions): Promise<SagaDescription> {

@@ -21,7 +21,7 @@ import {
   type WaitOptions,
 } from "./sagas/plan";
 import { type Schedule, type ScheduleOptions, Schedules } from "./sagas/schedules";
-import { drawnId, signalFields, signalIn, type SignalOrStartOptions } from "./sagas/signals";
+import { drawnId, refusedAtOnce, signalFields, signalIn, type SignalOrStartOptions } from "./sagas/signals";
 import type { TypedSaga } from "./sagas/typed";
 import { Worker, type WorkOptions } from "./sagas/worker";
 import { checkIsolation } from "./transaction/blocks";
@@ -135,7 +135,7 @@ export class Saga<Input = unknown, D = Databases> {
 
   /**
    * Starts the saga unless it exists, whatever its input is, and sends it a signal. Both happen at once, unless you pass
-   * the option `transaction`.
+   * the option `transaction`. Inside a transaction, a `strict` client refuses the call without that option.
    */
   signalOrStart(
     key: SagaKey,
@@ -153,7 +153,8 @@ export class Saga<Input = unknown, D = Databases> {
       else await this.client.cluster.signal(checked(), null, options.signal);
       return this.handle(key);
     };
-    return transaction?.state?.reported(send()) ?? send();
+    if (!transaction) return refusedAtOnce(this.client.runner, "signal") ?? send();
+    return transaction.state?.reported(send()) ?? send();
   }
 
   /**

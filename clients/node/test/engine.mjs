@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Unavailable } from "triumvir";
 import { TestServer } from "triumvir/testing";
-import { fakeFor, ignore, newClient, raise, serverFor, setEnvironment } from "./helpers.mjs";
+import { fakeFor, ignore, mistake, newClient, raise, serverFor, setEnvironment } from "./helpers.mjs";
 
 const DAY = 86_400_000;
 
@@ -60,4 +60,11 @@ test("a server that does not start says why", async (test) => {
   await assert.rejects(TestServer.start({ orders: "nonsense" }), /does not start.*participant/s);
   setEnvironment(test, { PATH: "/nonexistent" });
   await assert.rejects(TestServer.start(), /does not start.*ENOENT/);
+});
+
+test("an attached client stays strict", async (test) => {
+  const [server, client] = [await serverFor(test), newClient({ strict: true })];
+  server.attach(client);
+  const saga = await client.saga("order").start(1);
+  await assert.rejects(client.transact(() => saga.cancel()), mistake(/would be sent at once/));
 });

@@ -6,6 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { Later, Refused } from "triumvir";
 import { declareCalls } from "./paths/calls.mjs";
 import { declareCourses } from "./paths/courses.mjs";
+import { declareStrict } from "./paths/strict.mjs";
 import { awaitHeartbeats, enter, HOUR, kind, queued, results } from "./paths/world.mjs";
 import * as shop from "./shop.mjs";
 
@@ -16,6 +17,7 @@ describe("paths in a cluster", { concurrency: true }, () => {
   after(workersStopped);
   declareCourses();
   declareCalls();
+  declareStrict();
 
   test("a limit holds over all workers", async (test) => {
     const [out, began] = [new Set(), []];

@@ -6,7 +6,7 @@ import { sql } from "drizzle-orm";
 import { sql as template } from "kysely";
 import { guarded } from "triumvir";
 import { table } from "./libraries.mjs";
-import { assertRows, client, gate, ignore, insert, isMysql, mistake, newPool, nextNumber, raise } from "./shop.mjs";
+import { assertRows, client, ending, gate, ignore, insert, isMysql, mistake, newPool, nextNumber, raise, working } from "./shop.mjs";
 import { plain, registered } from "./stacks.mjs";
 
 function strict(stack) {
@@ -103,4 +103,22 @@ test("a block with a savepoint does not undo the write of a concurrent task in t
       hasBegun.then(() => db.query(insert(n + 1))).then(hasWritten.open),
     ]);
   await plain.order(both).fails(mistake(/concurrent work/));
+});
+
+test("a strict client refuses the signal of a local step, and of a block that has joined", async (test) => {
+  const [{ client: own }, n, errors] = [strict(plain), nextNumber(), []];
+  const receiver = await own.saga("strict-receiver").start(n);
+  async function send({ failures }, db) {
+    if (failures) return;
+    await db.query(insert(n));
+    errors.push(await receiver.signal("add").catch(String));
+  }
+  const sender = own.saga("strict-local").local("send", "orders", send, { timeout: 300_000, pause: 1 });
+  working(test, sender);
+  assert.equal(await ending(sender.start(n)), "done");
+  assert.match(errors.join(), /^NotPrepared: .*`outbox`/);
+  const joined = own.join(await own.transact((t) => t.id));
+  await assert.rejects(joined.at("orders", () => receiver.cancel().catch(ignore)), mistake(/service that commits/));
+  await assertRows(n, []);
+  assert.equal((await receiver.describe()).state, "running");
 });

@@ -1,6 +1,8 @@
 // Checks signals, and sends them at once or with a transaction.
 
 import { randomUUID } from "node:crypto";
+import type { Fate } from "../branches/fate";
+import { around } from "../branches/scopes";
 import type { Signal } from "../cluster/protocol";
 import { word, written } from "../cluster/saga-data";
 import { Malformed, Refused, shown, Unavailable, Unknown } from "../common/errors";
@@ -14,6 +16,18 @@ const ID_MAX = 200;
 // With these codes, the cluster says that a saga does not take a signal.
 const NOT_TAKEN = /^TV006[345]$/;
 const SIGNAL = "a signal";
+
+/** What a program should do in place of a request that would be sent past its transaction. */
+const ADVICE = {
+  signal({ isForeign, step }: Fate): string {
+    if (isForeign || step?.database) return "give the handle to `outbox`, and use its `signal`";
+    return `pass the ${step ? "step" : "transaction"} as the option \`transaction\``;
+  },
+  cancel({ isForeign, step }: Fate): string {
+    if (isForeign) return "leave it to the service that commits";
+    return step ? "move it into a `call` step" : "call `cancel` in a function for `onCommit`";
+  },
+};
 
 /** The options of a signal. */
 export interface SignalOptions extends Abortable {
@@ -44,6 +58,19 @@ export function signalFields(name: string, value: unknown, id?: string, start?: 
     ...(id !== undefined && { id: JSON.stringify(checkedSignalId(id)) }),
     ...(start && { start: `{"input":${written("the input", start.input)}}` }),
   };
+}
+
+/**
+ * Fails the caller's transaction, if that or this client is strict, because no rollback would take the request back.
+ * Returns the rejection for the caller, or nothing if the request may be sent.
+ */
+export function refusedAtOnce(runner: Runner, what: "signal" | "cancel"): Promise<never> | undefined {
+  const state = around();
+  if (!state || !(runner.own.isStrict || state.cluster.isStrict)) return undefined;
+  const mistake =
+    `a ${what} would be sent at once, even if the transaction around it rolls back: ${ADVICE[what](state)}. ` +
+    "To send it at once on purpose, use `independent`";
+  return state.reported(Promise.reject(state.refuse(mistake)));
 }
 
 /** Adds a signal to a transaction, which sends it before its commit request. A step may send it at once. */

@@ -148,6 +148,7 @@ class TestCluster extends Cluster {
     usual?: Cluster,
   ) {
     super({ replicas, patience: usual?.patience, logger: usual?.logger });
+    this.isStrict = usual?.isStrict ?? false;
     // The environment may name the credentials for another cluster.
     this.transport.access = () => ({});
   }

@@ -5,6 +5,7 @@ import { Fake } from "triumvir/testing";
 import { ignore, workersStopped } from "../helpers.mjs";
 import { declareCalls } from "../paths/calls.mjs";
 import { declareCourses } from "../paths/courses.mjs";
+import { declareStrict } from "../paths/strict.mjs";
 import { client, enter, fake, kind } from "../paths/world.mjs";
 
 describe("paths in the fake", { concurrency: true }, () => {
@@ -12,6 +13,7 @@ describe("paths in the fake", { concurrency: true }, () => {
   after(() => workersStopped().then(() => fake.stop()));
   declareCourses();
   declareCalls();
+  declareStrict();
 });
 
 test("mistakes in waits, limits, signals and schedules are refused where they are made", async () => {
