@@ -171,9 +171,14 @@ impl Connection for KafkaConnection {
     }
 
     async fn store(&self, batch: &Batch<'_>) -> Result<Vec<Mark>, Failure> {
+        let txns = batch.records.iter().map(|one| one.txn().to_owned());
+        self.store_of(batch, &txns.collect::<Vec<_>>()).await
+    }
+
+    async fn store_of(&self, batch: &Batch<'_>, txns: &[String]) -> Result<Vec<Mark>, Failure> {
         match batch.records.is_empty() {
             true => self.renew(batch.receipt).await.map(|()| Vec::new()),
-            false => self.publish(batch).await,
+            false => self.publish(batch, txns).await,
         }
     }
 

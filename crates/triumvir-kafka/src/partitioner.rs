@@ -31,9 +31,9 @@ impl FromStr for Partitioner {
 
 impl Partitioner {
     /// The partition of a message in a topic that has `count`. Messages without a key go by their transaction.
-    pub(crate) fn choose(self, record: &Record, count: u32) -> u32 {
+    pub(crate) fn choose(self, record: &Record, txn: &str, count: u32) -> u32 {
         let key = record.key.as_ref();
-        let key = key.map_or(record.txn().as_bytes(), |key| key.as_bytes());
+        let key = key.map_or(txn.as_bytes(), |key| key.as_bytes());
         record.partition.unwrap_or_else(|| match self {
             Self::Murmur2 => (murmur2(key) & 0x7fff_ffff) % count,
             Self::Crc32 => crc32fast::hash(key) % count,

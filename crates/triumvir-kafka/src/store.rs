@@ -62,14 +62,19 @@ impl KafkaConnection {
         .await
     }
 
-    pub(crate) async fn publish(&self, batch: &Batch<'_>) -> Result<Vec<Mark>, Failure> {
-        let topics = self.examine(batch, LEADERS_AGE_MAX).await?;
+    /// `txns` has the transaction of each record.
+    pub(crate) async fn publish(
+        &self,
+        batch: &Batch<'_>,
+        txns: &[String],
+    ) -> Result<Vec<Mark>, Failure> {
+        let topics = self.examine(batch, txns, LEADERS_AGE_MAX).await?;
         let partitioner = self.clients().settings.partitioner;
-        let outgoing = batch.records.iter().map(|record| {
+        let outgoing = batch.records.iter().zip(txns).map(|(record, txn)| {
             let topic = &topics[&*record.to];
             Outgoing {
                 record: (*record).clone(),
-                partition: partitioner.choose(record, topic.count()),
+                partition: partitioner.choose(record, txn, topic.count()),
                 bytes_max: topic.bytes_max(),
             }
         });
@@ -77,7 +82,7 @@ impl KafkaConnection {
         reach("kafka::before-begin");
         let filled = tokio::select! {
             filled = self.call(move |clients| Ok::<_, Failure>(clients.fill(receipt, &outgoing))) => filled?,
-            failure = self.watch(batch) => {
+            failure = self.watch(batch, txns) => {
                 self.clients().events().set_broken("a batch cannot be completed");
                 return Err(failure);
             }
@@ -88,7 +93,7 @@ impl KafkaConnection {
                 self.call(|clients| clients.commit()).await?;
                 Ok(marks)
             }
-            Err(incomplete) => Err(self.give_up(batch, incomplete).await),
+            Err(incomplete) => Err(self.give_up(batch, txns, incomplete).await),
         }
     }
 
@@ -96,6 +101,7 @@ impl KafkaConnection {
     async fn examine<'a>(
         &self,
         batch: &Batch<'a>,
+        txns: &[String],
         age_max: Duration,
     ) -> Result<Topics<'a>, Failure> {
         let names: BTreeSet<&str> = batch.records.iter().map(|one| &*one.to).collect();
@@ -108,26 +114,28 @@ impl KafkaConnection {
             topics.insert(name, topic);
         }
         let partitioner = self.clients().settings.partitioner;
-        for record in &batch.records {
+        for (record, txn) in batch.records.iter().zip(txns) {
             let (name, topic) = (&*record.to, &topics[&*record.to]);
             if let Some(Err(why)) = limits[name].as_ref().map(|limits| limits.check(record)) {
                 return Err(Failure::Refused(Blame::Message(record.id.clone()), why));
             }
-            let writable = topic.check_writable(partitioner.choose(record, topic.count()));
+            let writable = topic.check_writable(partitioner.choose(record, txn, topic.count()));
             writable.map_err(|why| blame(name, BrokerError::Refused(why)))?;
         }
         Ok(topics)
     }
 
     /// Returns when an open batch has no chance. librdkafka would wait for a deleted topic until the transaction expires.
-    async fn watch(&self, batch: &Batch<'_>) -> Failure {
+    async fn watch(&self, batch: &Batch<'_>, txns: &[String]) -> Failure {
         let expires = Instant::now() + self.clients().settings.transaction_timeout() + ASK_MAX;
         while Instant::now() < expires {
             sleep(LEADERS_AGE_MAX).await;
             if let Err(closed) = self.clients().check_open() {
                 return closed.into();
             }
-            if let Err(refused @ Failure::Refused(..)) = self.examine(batch, Duration::ZERO).await {
+            if let Err(refused @ Failure::Refused(..)) =
+                self.examine(batch, txns, Duration::ZERO).await
+            {
                 return refused;
             }
         }
@@ -135,7 +143,12 @@ impl KafkaConnection {
     }
 
     /// Ends an incomplete transaction, and looks for the cause.
-    async fn give_up(&self, batch: &Batch<'_>, Incomplete(error, at): Incomplete) -> Failure {
+    async fn give_up(
+        &self,
+        batch: &Batch<'_>,
+        txns: &[String],
+        Incomplete(error, at): Incomplete,
+    ) -> Failure {
         let (why, at) = (
             explain(&error),
             at.map_or(Blame::Unknown, Blame::Destination),
@@ -164,7 +177,7 @@ impl KafkaConnection {
             events.set_broken("a batch has failed");
         }
         let cause = async {
-            let topics = self.examine(batch, Duration::ZERO).await?;
+            let topics = self.examine(batch, txns, Duration::ZERO).await?;
             if is_about_rights(&error) {
                 for (name, topic) in &topics {
                     self.doubt_rights(name);

@@ -65,7 +65,9 @@ impl<B: Broker> Operators<B> {
     fn row(&self, one: &Waiting, standing: Standing) -> v1::OutboxRow {
         let text = |value: &Value| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let message = &one.message;
-        let part = json!({"id": message.id, "data": message.value.as_ref().map(text)}).to_string();
+        // The id comes first, because a long part is cut off.
+        let (own, data) = (json!(message.id), json!(message.value.as_ref().map(text)));
+        let part = format!(r#"{{"id":{own},"data":{data}}}"#);
         v1::OutboxRow {
             id: id(one),
             destination: self.0.participant.clone(),

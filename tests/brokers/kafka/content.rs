@@ -133,6 +133,21 @@ async fn keys_go_where_java_puts_them(shop: &mut Shop) -> anyhow::Result<()> {
         ensure!(one.stored().1 == one.partition.to_string(), "{one:?}");
     }
     ensure!(BTreeSet::from_iter(keyless.iter().map(|one| one.partition)).len() == 1);
+    rows_without_a_key_stay_together(shop).await
+}
+
+/// The rows of one batch of an outbox keep their order, although the id of each follows from its row.
+async fn rows_without_a_key_stay_together(shop: &mut Shop) -> anyhow::Result<()> {
+    shop.judge.create("keyless", 7, &[]).await?;
+    let row = |number| json!([format!("00000000-0000-8000-8000-00000000010{number}"), 1]);
+    let rows: Vec<_> = (0..10).map(row).collect();
+    let messages = vec![json!({"to": "keyless", "data": "row"}); rows.len()];
+    let part = json!({"batch": true, "rows": rows, "publish": messages}).to_string();
+    let batch = shop.system.client.transaction();
+    let batch = batch.at(EVENTS, triumvir_client::payload(part));
+    batch.commit().await?;
+    let stored = read(shop, "keyless", rows.len()).await?;
+    ensure!(BTreeSet::from_iter(stored.iter().map(|one| one.partition)).len() == 1);
     Ok(())
 }
 

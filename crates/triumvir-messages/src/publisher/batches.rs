@@ -132,8 +132,12 @@ impl<B: Broker> Publisher<B> {
         members: &[Waiting],
     ) -> Result<Option<Vec<Mark>>, Ended> {
         reach("messages::before-sent");
+        let txns: Vec<_> = members.iter().map(|one| one.txn().to_string()).collect();
         match self
-            .patiently(connection, connection.store(&batch(open, members)))
+            .patiently(
+                connection,
+                connection.store_of(&batch(open, members), &txns),
+            )
             .await
         {
             Ok(marks) => {

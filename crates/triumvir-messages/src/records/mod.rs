@@ -104,6 +104,16 @@ pub trait Connection: Debug + Send + Sync + 'static {
         async { Err(Failure::Unsure(Blame::Unknown, NO_RECEIPTS.to_owned())) }
     }
 
+    /// The same with the transaction of each record, which the id of an outbox's message does not name.
+    #[doc(hidden)]
+    fn store_of(
+        &self,
+        batch: &Batch<'_>,
+        _txns: &[String],
+    ) -> impl Future<Output = Result<Vec<Mark>, Failure>> + Send {
+        self.store(batch)
+    }
+
     /// Whether a former connection has stored `batch`, which is not empty. All its messages would be after `marks`. Must
     /// change no receipt.
     fn find(
