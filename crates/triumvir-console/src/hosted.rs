@@ -237,14 +237,21 @@ impl Hosted {
     }
 
     async fn log_out(&self, session: Option<Session>, hint: Option<&str>) -> Response {
-        let mut text = "while you are logged in at the issuer, the next login may need no password";
-        if let Some(session) = session
-            && let Err(error) = self.end_sessions(session).await
-        {
-            tracing::warn!(%error, "the cluster has not confirmed a logout from the console");
-            text = "the cluster has not confirmed this, so your other sessions, and any copy of this one, may still work. \
-                    To end them, log in and out again later";
-        }
+        let text = match session {
+            Some(session) => match self.end_sessions(session).await {
+                Ok(()) => {
+                    "while you are logged in at the issuer, the next login may need no password"
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "the cluster has not confirmed a logout from the console");
+                    "the cluster has not confirmed this, so your other sessions, and any copy of this one, may still work. \
+                     To end them, log in and out again later"
+                }
+            },
+            None => {
+                "this session had ended already, so your other sessions may still work. To end them, log in and out again"
+            }
+        };
         let page = notice(
             StatusCode::OK,
             "You are logged out",

@@ -103,7 +103,7 @@ impl Driver {
 
     /// Ends the term if the journal lacks a transaction on which it has `voted`. It would refuse that, while others commit it.
     pub(super) async fn check_votes(&mut self, mut voted: Vec<TxnId>) {
-        // A cluster that was restored can have an open record of a transaction whose row has long been deleted.
+        // Only above the horizon does a missing row prove anything, because older ones are deleted.
         voted.retain(|txn| self.term.is_some() && *txn > self.participant.horizon().0);
         self.load_rows(voted.clone()).await;
         let branches = self.participant.branches();

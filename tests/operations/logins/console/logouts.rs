@@ -52,6 +52,7 @@ async fn a_logout_ends_the_session_at_every_replica() -> anyhow::Result<()> {
         console.end(&vera).await?;
         console.wait_ended(&vera).await?;
         read_to_end(live).await?;
+        ensure!(console.end(&vera).await?.contains("had ended already"));
     }
     ensure!(console.status(2, &alice).await? == StatusCode::OK);
     let all = client.revocations().await?;

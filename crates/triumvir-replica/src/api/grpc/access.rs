@@ -15,6 +15,9 @@ use crate::api::service::forward::{Call, Leader, status};
 use crate::state::handle::Shared;
 use crate::state::input::Input;
 
+/// How far a logout may reach beyond the leader's clock. A replica whose clock is wrong must not lock a person out.
+const AHEAD_MILLIS_MAX: u64 = 60_000;
+
 /// Every participant gets the whole list with each change.
 const REVOCATIONS_MAX: usize = 1000;
 
@@ -81,10 +84,15 @@ impl AccessService {
         }
         shared.await_level(LOGOUT_LEVEL, "logouts").await?;
         let local = || async move {
+            let at_millis = shared.clock.millis();
+            if request.until_millis > at_millis + AHEAD_MILLIS_MAX {
+                let detail = "the clock of this replica is far ahead of the leader's";
+                return Some(Err(ApiError::new(Code::Malformed, detail)));
+            }
             let logout = Logout {
                 subject: request.subject.as_str().into(),
                 until_millis: request.until_millis,
-                at_millis: shared.clock.millis(),
+                at_millis,
             };
             shared.ask(|reply| Input::LogOut(logout, reply)).await?;
             Some(Ok(v1::LogOutResponse {}))
