@@ -1,7 +1,7 @@
 //! Starts an application, gives it orders, and kills it.
 
 use std::fmt::Display;
-use std::io::{PipeReader, PipeWriter, Write as _};
+use std::io::{BufRead as _, PipeReader, PipeWriter, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
@@ -41,7 +41,16 @@ impl Application {
             .collect();
         remove_variables(&mut command);
         command.env("REPLICAS", replicas.join(","));
-        Self::start(|input, output| {
+        // Node.js makes its standard error non-blocking. If that were ours, all writers would fail whenever it is full.
+        let (log, its_log) = std::io::pipe()?;
+        std::thread::spawn(move || {
+            let lines = std::io::BufReader::new(log).split(b'\n');
+            for line in lines.map_while(Result::ok) {
+                let _ = writeln!(std::io::stderr(), "{}", String::from_utf8_lossy(&line));
+            }
+        });
+        command.stderr(its_log);
+        Self::start(move |input, output| {
             Ok(Running::Process(
                 command.stdin(input).stdout(output).spawn()?,
             ))
