@@ -17,7 +17,7 @@ use crate::greeting::EXPECTS_TLS;
 use crate::refusals::{Reason, naming};
 use crate::socket::{Accepted, Listener};
 use crate::stream::{Caller, Proof, Stream};
-use crate::trust::Trust;
+use crate::trust::{OpenedBy, Trust};
 use crate::{Connection, Credentials};
 
 /// How long a TLS handshake may take.
@@ -233,6 +233,6 @@ async fn secure(
     if let (Caller::Known { identity, .. }, Some(refusals)) = (&caller, credentials.refusals()) {
         refusals.accepted(identity, first_end(&chain));
     }
-    let trust = Trust::new(credentials.clone(), loaded, chain, &caller);
+    let trust = Trust::new(credentials.clone(), loaded, chain, &caller, OpenedBy::Other);
     Ok(Some(Stream::encrypted(tls, caller, trust)))
 }

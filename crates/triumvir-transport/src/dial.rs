@@ -27,7 +27,7 @@ use crate::greeting::{FIRST_BYTES, Unwelcome, greeted};
 use crate::partition::Partitionable;
 use crate::socket::connect_simulated;
 use crate::stream::{Caller, Io, Stream};
-use crate::trust::Trust;
+use crate::trust::{OpenedBy, Trust};
 use crate::{Credentials, Identity, Link, Role};
 
 /// How long the other side may take for the TLS handshake and its first data.
@@ -310,7 +310,13 @@ impl Connector {
         let other = Caller::new(chain.first(), cluster);
         let standing = self.credentials.gate().check(&other);
         standing.map_err(|failure| Insecure::Refused(failure.detail))?;
-        let trust = Trust::new(self.credentials.clone(), loaded.clone(), chain, &other);
+        let trust = Trust::new(
+            self.credentials.clone(),
+            loaded.clone(),
+            chain,
+            &other,
+            OpenedBy::ThisProcess,
+        );
         let stream = greet(tls).await?;
         Ok(Box::new(Stream::encrypted(stream, other, trust)))
     }

@@ -169,14 +169,15 @@ impl Gate {
     {
         let lost = Box::pin(self.clone().lost(caller.clone()));
         let open = Some((BodyStream::new(body), lost));
-        StreamBody::new(stream::unfold(open, move |open| async move {
+        let frames = stream::unfold(open, move |open| async move {
             let (mut frames, mut lost) = open?;
             tokio::select! {
                 biased;
                 failure = &mut lost => Some((last(failure), None)),
                 frame = frames.next() => Some((frame?, Some((frames, lost)))),
             }
-        }))
+        });
+        StreamBody::new(frames.fuse())
     }
 }
 

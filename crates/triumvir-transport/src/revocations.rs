@@ -166,7 +166,8 @@ impl Revocations {
     }
 
     /// Waits until [`Self::check`] fails.
-    pub(crate) async fn revoked(&self, caller: &Identity, certificate: Option<&Serial>) -> Failure {
+    #[doc(hidden)]
+    pub async fn revoked(&self, caller: &Identity, certificate: Option<&Serial>) -> Failure {
         let mut changes = self.0.list.subscribe();
         loop {
             if let Err(failure) = self.check(caller, certificate) {

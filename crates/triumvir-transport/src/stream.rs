@@ -161,8 +161,16 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let filled = buffer.filled().len();
         let read = Pin::new(&mut self.io).poll_read(context, buffer);
-        if let (Poll::Pending, Some(trust)) = (&read, &mut self.trust)
+        let Some(trust) = &mut self.trust else {
+            return read;
+        };
+        if let Err(error) = trust.check_read() {
+            buffer.set_filled(filled);
+            return Poll::Ready(Err(error));
+        }
+        if read.is_pending()
             && let Poll::Ready(error) = trust.poll_lost(context)
         {
             // The caller connects again, with its new certificate.

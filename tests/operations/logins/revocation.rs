@@ -212,6 +212,73 @@ async fn a_revoked_certificate_stays_refused_and_its_successor_works() -> anyhow
     Ok(())
 }
 
+/// A cluster whose regular check of open connections never comes.
+async fn start_without_checks(flags: &[&str]) -> anyhow::Result<System> {
+    let setup = Setup::new().replicas_with(&["--tls-check-interval", "1h"]);
+    let mut system = System::start_with(setup.replicas_with(flags)).await?;
+    system
+        .wait_level(triumvir_wire::versions::feature_level_max())
+        .await?;
+    Ok(system)
+}
+
+/// Proves: when the command has returned, a revoked participant gets no vote through the session that it has open.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_participant_votes_no_more() -> anyhow::Result<()> {
+    let system = start_without_checks(&["--away-after", "1s"]).await?;
+    wait("a commit", async || {
+        Ok(commit(&system.client, "before").await)
+    })
+    .await?;
+    let own = system.cluster.issue(Role::Participant, "orders")?;
+    revoke(&system, &["--certificate", &own.to_string_lossy()]).await?;
+    ensure!(commit(&system.client, "after").await.is_err());
+    ensure!(system.value("orders", "after").await?.is_none());
+    Ok(())
+}
+
+/// Proves: when the command has returned, a revoked follower no longer counts towards the leader's majority.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_replica_acknowledges_no_more() -> anyhow::Result<()> {
+    let mut system = start_without_checks(&[]).await?;
+    let (leader, followers) = system.roles().await?;
+    let ProcessName::Replica(id) = &followers[0] else {
+        unreachable!("followers are replicas")
+    };
+    let own = system.cluster.issue(Role::Replica, &id.to_string())?;
+    let own = own.to_string_lossy();
+    let line = [
+        "--timeout",
+        "90s",
+        "access",
+        "revoke",
+        "--certificate",
+        &own,
+    ];
+    printed(system.run_at(&leader, &line).await?)?;
+    system.cluster.kill(&followers[1]).await?;
+    let line = ["--timeout", "5s", "access", "revoke", "mallory"];
+    let written = system.run_at(&leader, &line).await?;
+    ensure!(written.status != Some(0), "{written:?}");
+    Ok(())
+}
+
+/// Proves: the claim with which a worker waits gets no attempt after the worker is revoked.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_waiting_claim_of_a_revoked_worker_is_refused() -> anyhow::Result<()> {
+    let system = start_without_checks(&[]).await?;
+    let own = system.cluster.issue(Role::Client, "worker")?;
+    let claim = https(&[&authority(&system)?], Some(&own))?
+        .post(url(&system, &FIRST, "/v1/claims/order")?)
+        .header("content-type", "application/json")
+        .body(json!({"steps": [{"name": "reserve"}]}).to_string());
+    let waiting = tokio::spawn(claim.send());
+    revoke(&system, &["worker"]).await?;
+    let answer = waiting.await??;
+    ensure!(answer.status() == StatusCode::FORBIDDEN, "{answer:?}");
+    Ok(())
+}
+
 /// Proves: the stolen key of a replica cannot speak for an operator after its certificate is revoked, and the replica goes
 /// on with a new one. A replica that has missed a revocation learns it from a snapshot.
 #[tokio::test(flavor = "multi_thread")]

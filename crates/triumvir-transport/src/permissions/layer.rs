@@ -16,8 +16,6 @@ use triumvir_wire::{Code, Failure};
 use super::{CALLER_METADATA, EVERYBODY, TABLE, allowed, check_with, origin};
 use crate::{Caller, Gate, NotAdmitted, RELAY_METADATA, Role};
 
-/// The call whose request goes on for ever. Its answers to what was read are still sent when the caller is lost.
-const COMMITS: &str = "/triumvir.v1.Transactions/CommitMany";
 /// The call whose answer goes on for ever.
 const WATCH: &str = "/triumvir.v1.Transactions/Watch";
 /// The call of replicas that does not check the membership itself.
@@ -103,7 +101,8 @@ impl Permissions {
         }
     }
 
-    /// Lets `service` answer a request. Streams end with the caller's token or with its revocation.
+    /// Lets `service` answer a request. Every request ends with the caller's token or with its revocation, so that nothing
+    /// more is read from a stream. The answers to what was read are still sent.
     async fn serve<S>(
         self,
         mut service: S,
@@ -112,6 +111,10 @@ impl Permissions {
     where
         S: Service<Request<Body>, Response = Response<Body>>,
     {
+        // A replica that names another caller, such as a participant that it hosts, can be revoked, too.
+        let names_caller = request.headers().contains_key(CALLER_METADATA);
+        let direct = request.extensions().get::<Caller>();
+        let direct = direct.filter(|_| names_caller).cloned();
         let caller = match self.admit(&mut request).await {
             Ok(caller) => caller,
             Err(refusal) => {
@@ -125,11 +128,11 @@ impl Permissions {
                 return Ok(Status::from(refusal).into_http());
             }
         };
-        let is_known = matches!(caller, Caller::Known { .. });
-        let watches = is_known && request.uri().path() == WATCH;
-        if caller.has_token() || is_known && request.uri().path() == COMMITS {
+        let is_known = |one: &Caller| matches!(one, Caller::Known { .. });
+        let watches = is_known(&caller) && request.uri().path() == WATCH;
+        for one in direct.iter().chain([&caller]).filter(|one| is_known(one)) {
             let fail = |failure: Failure| Err(failure.into());
-            request = request.map(|body| Body::new(self.gate.watched(&caller, body, fail)));
+            request = request.map(|body| Body::new(self.gate.watched(one, body, fail)));
         }
         let response = service.call(request).await?;
         // An answer with a status in its headers has no body.

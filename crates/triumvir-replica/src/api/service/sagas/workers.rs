@@ -146,8 +146,23 @@ impl Service {
             wait_millis: millis_until(until),
             ..request.clone()
         };
-        self.unless_draining(call.at_leader(&self.shared, local, forward!(claim, rest())))
-            .await
+        let claimed = call.at_leader(&self.shared, local, forward!(claim, rest()));
+        // A claim waits for long, and its answer has the data of a saga.
+        tokio::select! {
+            biased;
+            failure = self.revoked(&call) => Err(failure),
+            answer = self.unless_draining(claimed) => answer,
+        }
+    }
+
+    /// Waits until an operator has revoked the caller.
+    async fn revoked(&self, call: &Call) -> ApiError {
+        let Some(caller) = call.origin.identity() else {
+            return std::future::pending().await;
+        };
+        let (gate, certificate) = (self.shared.credentials.gate(), call.origin.certificate());
+        let revoked = gate.revocations().revoked(&caller, certificate.as_ref());
+        revoked.await.into()
     }
 
     pub(crate) async fn renew_leases(
