@@ -6,6 +6,7 @@ mod crashes;
 mod dumps;
 mod extended;
 mod faults;
+mod losses;
 mod ordinary;
 mod others;
 mod repairs;

@@ -269,12 +269,13 @@ def test_the_log_says_what_is_repeated(shop, triumvir_cluster, caplog, nobody):
     assert f"asking another replica: {nobody} has not answered" in caplog.text
 
 
-def test_the_variable_of_the_command_line_works_with_both_kinds_of_ports(triumvir_cluster, monkeypatch):
+def test_the_variable_of_the_command_line_works_with_both_kinds_of_ports(triumvir_cluster, monkeypatch, caplog):
     monkeypatch.delenv("REPLICAS")
     for below in (0, 100):
         ports = (int(replica.rpartition(":")[2]) - below for replica in triumvir_cluster.replicas)
         monkeypatch.setenv("TRIUMVIR_REPLICAS", ",".join(f"127.0.0.1:{port}" for port in ports))
         Triumvir().transact(lambda transaction: transaction.add("keys", operations=[{"get": {"key": "1"}}]))
+    assert not [one for one in caplog.records if one.levelname == "WARNING" and "has not answered" in one.getMessage()]
     with pytest.raises(Unavailable, match="must be the HTTP ports"):
         Triumvir(os.environ["TRIUMVIR_REPLICAS"], patience=0.1).transact(lambda transaction: None)
 

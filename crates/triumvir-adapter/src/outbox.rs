@@ -13,6 +13,9 @@ pub const DATABASE: &str = "database";
 pub const BROKER: &str = "broker";
 /// That broker has voted on messages that came from no outbox.
 pub const OTHERS: &str = "others";
+/// The journal is that of a database which is not alone. It has replaced another one, and its relay has not gone on since.
+#[doc(hidden)]
+pub const RENEWED: &str = "renewed";
 
 /// Why the journal of `name` may be given up without an operator when it has gone back, as a clause for the finding.
 /// `None` if a distributed transaction may be affected. `marks` are the participant and the key of each row of [`ALONE`].

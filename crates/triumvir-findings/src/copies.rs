@@ -228,6 +228,10 @@ fn describe(fault: CopyFault) -> (&'static str, &'static str) {
         ),
         CopyFault::JournalForeign => ("journal-foreign", "finds the journal of another cluster"),
         CopyFault::JournalMoved => ("journal-moved", "finds its journal in another database"),
+        CopyFault::JournalNewer => (
+            "journal-newer",
+            "has a journal that is newer than the restored cluster",
+        ),
         CopyFault::HolderElsewhere => (
             "holder-elsewhere",
             "has a copy that is connected to a dump or clone",
@@ -261,6 +265,10 @@ fn remedy(fault: CopyFault, name: &str, why: &str, is_alone: bool) -> String {
         ),
         CopyFault::JournalMoved if is_alone => format!(
             "correct the URL. If the database has really moved, run `triumvir journal accept {quoted} --because TEXT`"
+        ),
+        CopyFault::JournalNewer if is_alone => format!(
+            "check that the URL leads to the database in which {name} has worked last, and not to a dump or clone. If it \
+             does, run `triumvir journal accept {quoted} --because TEXT`"
         ),
         CopyFault::ClusterSuperseded if is_alone => {
             "stop these replicas for good, and point everything to the restored cluster. If that one is only a \
@@ -309,7 +317,10 @@ pub(crate) fn no_holder(
             "if this lasts, read the logs of the copies, and look for another session that has the journal's lock",
         )
     } else if copies.troubles.is_empty() {
-        ("no copy runs, or none reaches the replicas", START)
+        (
+            "no copy runs, none reaches the replicas, or its certificate is revoked or not accepted",
+            START,
+        )
     } else if faults.all(|fault| fault == CopyFault::Detached) {
         return None;
     } else {

@@ -68,7 +68,7 @@ fn kinds(findings: &[Finding]) -> Vec<String> {
     findings.iter().map(kind).collect()
 }
 
-const FAULTS: [(CopyFault, &str, &str); 10] = [
+const FAULTS: [(CopyFault, &str, &str); 11] = [
     (CopyFault::Unspecified, "copy-trouble", "log"),
     (CopyFault::Database, "copy-database", "firewall"),
     (CopyFault::Store, "copy-store", "firewall"),
@@ -91,6 +91,11 @@ const FAULTS: [(CopyFault, &str, &str); 10] = [
     (
         CopyFault::JournalMoved,
         "journal-moved",
+        "journal accept stock",
+    ),
+    (
+        CopyFault::JournalNewer,
+        "journal-newer",
         "journal accept stock",
     ),
     (

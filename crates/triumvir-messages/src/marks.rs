@@ -31,6 +31,14 @@ impl Marks {
         Ok(Self(Mutex::new(keys)))
     }
 
+    /// Whether the journal has this key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has(&self, key: &str) -> bool {
+        let keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        keys.contains(key)
+    }
+
     /// Adds or removes a key, and returns when that is durable. After a failure, the term ends.
     pub async fn set(&self, key: &'static str, is_set: bool, writes: &Writes) {
         let keys = || self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -10,6 +10,7 @@
 //! | `notes` | what the column `error` of such a row says |
 //! | `batches` | the batches that have not been cleared away, in memory and in the journal |
 //! | `claims` | keeps two participants from relaying the same rows |
+//! | `losses` | holds the relay back after the database has lost transactions |
 //! | `resource` | votes on batches, and leaves all other work to the database's adapter |
 //! | `monitor`, `service` | findings and metrics, and the calls of operators |
 
@@ -17,6 +18,7 @@ mod batches;
 mod claims;
 mod courier;
 mod destination;
+mod losses;
 mod monitor;
 mod notes;
 mod part;

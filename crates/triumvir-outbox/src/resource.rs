@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::task::JoinSet;
 use triumvir_adapter::Cluster;
-use triumvir_adapter::outbox::DATABASE;
+use triumvir_adapter::outbox::{DATABASE, RENEWED};
 use triumvir_client::Client;
 use triumvir_messages::Marks;
 use triumvir_participant::{
@@ -34,7 +34,6 @@ pub struct WithOutbox<R, T> {
     shared: Arc<Shared<T>>,
     /// They end together with this value.
     tasks: Mutex<JoinSet<()>>,
-    marks: Arc<Marks>,
 }
 
 impl<R: Resource, T: Table> WithOutbox<R, T> {
@@ -51,6 +50,9 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
     ) -> Result<Self, BoxError> {
         let client = Client::builder().replicas(&participant.replicas);
         let destinations = config.destinations.iter().cloned();
+        let marks = Marks::load(directory.database())?;
+        // A journal that an earlier release has begun has no mark, so an old loss does not stop its outbox in an upgrade.
+        let is_renewed = participant.replace_lost_folder || marks.has(RENEWED);
         let shared = Shared {
             name: participant.name.clone(),
             table,
@@ -63,6 +65,8 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
             cluster: Cluster::of::<BoxError>(participant)?,
             batches: Arc::new(Batches::load(directory.database())?),
             claims: Mutex::new(claims::load(directory.database())?),
+            marks,
+            is_renewed: tokio::sync::Mutex::new(is_renewed && !config.has_only_outbox()),
             is_drained: AtomicBool::new(false),
             progress: destinations.map(|at| (at, Mutex::default())).collect(),
             findings: Mutex::default(),
@@ -71,7 +75,6 @@ impl<R: Resource, T: Table> WithOutbox<R, T> {
             adapter,
             shared: Arc::new(shared),
             tasks: Mutex::default(),
-            marks: Arc::new(Marks::load(directory.database())?),
         })
     }
 
@@ -90,10 +93,9 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
     fn registered(&self, registered: Registered) {
         let (shared, mut tasks) = (&self.shared, lock(&self.tasks));
         let _ = shared.writes.set(registered.writes.clone());
-        let (marks, writes) = (self.marks.clone(), registered.writes.clone());
-        let config = &shared.config;
-        let is_alone = !shared.progress.is_empty() && (config.is_alone || config.cannot_prepare);
-        tasks.spawn(async move { marks.set(DATABASE, is_alone, &writes).await });
+        let (own, writes) = (shared.clone(), registered.writes.clone());
+        let is_alone = shared.config.has_only_outbox();
+        tasks.spawn(async move { own.marks.set(DATABASE, is_alone, &writes).await });
         let mut former = shared.batches.destinations();
         former.extend(lock(&shared.claims).keys().cloned());
         let former = former.iter().filter_map(|at| at.parse().ok());

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use triumvir_adapter::Cluster;
 use triumvir_client::{Client, Credentials};
+use triumvir_messages::Marks;
 use triumvir_participant::{Finding, Writes};
 
 use crate::Destination;
@@ -33,6 +34,13 @@ pub struct OutboxConfig {
     pub cannot_prepare: bool,
 }
 
+impl OutboxConfig {
+    /// Whether the database has an outbox, and can take part in nothing else.
+    pub(crate) fn has_only_outbox(&self) -> bool {
+        !self.destinations.is_empty() && (self.is_alone || self.cannot_prepare)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Shared<T> {
     /// The database's participant.
@@ -43,6 +51,9 @@ pub(crate) struct Shared<T> {
     pub(crate) cluster: Cluster,
     pub(crate) batches: Arc<Batches>,
     pub(crate) claims: Mutex<Claims>,
+    pub(crate) marks: Marks,
+    /// Whether the journal has replaced another one, and the relay has not gone on since.
+    pub(crate) is_renewed: tokio::sync::Mutex<bool>,
     pub(crate) is_drained: AtomicBool,
     /// What the relay of each destination reports.
     pub(crate) progress: BTreeMap<Destination, Mutex<Progress>>,

@@ -86,7 +86,8 @@ pub fn before_saga_key(action: &str) -> Option<&str> {
 const BATCH_MASK: u128 = 0xff_ffff;
 const BATCH_MARK: u128 = 0x0b_a7c4;
 
-/// Makes an id that says `"batch": true` to a released adapter. One can take over the journal during an upgrade.
+/// Makes an id that says `"batch": true` to a released adapter. One can take over the journal during an upgrade. The lists
+/// of lost commits have only ids, so they know a batch by this, too.
 #[must_use]
 pub fn mark_batch(txn: TxnId) -> TxnId {
     TxnId::from_u128(txn.as_u128() & !BATCH_MASK | BATCH_MARK)

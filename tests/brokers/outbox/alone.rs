@@ -12,7 +12,7 @@ use crate::brokers::nats::{EVENTS, Shop};
 const ONLY: &str = "--adapters-outbox-only";
 
 /// Saves the server's files, or puts them `back`. To the cluster, that is a failover to a standby that lags.
-async fn copy_data(server: &mut Server, back: bool) -> anyhow::Result<()> {
+pub(super) async fn copy_data(server: &mut Server, back: bool) -> anyhow::Result<()> {
     macro_rules! copy {
         ($server:expr) => {{
             $server.stop().await?;
@@ -44,7 +44,7 @@ async fn start(server: Server, flags: &[&str]) -> anyhow::Result<Rig> {
 }
 
 /// Waits until the stream has `all` messages, and no journal has work left.
-async fn settle(rig: &mut Rig, all: &[&str]) -> anyhow::Result<()> {
+pub(super) async fn settle(rig: &mut Rig, all: &[&str]) -> anyhow::Result<()> {
     rig.wait_stream(all).await?;
     rig.wait_no_batch().await?;
     rig.system.wait_none_listed(EVENTS).await?;

@@ -97,7 +97,7 @@ impl Server {
 
     /// The number of the database's own journal, as its row of the state has it.
     pub(crate) async fn journal_number(&self) -> anyhow::Result<Vec<Vec<String>>> {
-        let query = "select value from triumvir_participant where name = 'orders' and part = 'journal' and key = 'number'";
+        let query = "select value from triumvir_participant p where name = 'orders' and part = 'journal' and p.key = 'number'";
         self.session().await?.run(query).await
     }
 

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
-use triumvir_protocol::LogMark;
+use triumvir_protocol::{Horizon, LogMark};
 use triumvir_transport::{Expected, Link, Role};
 use triumvir_wire::ids;
 use triumvir_wire::v1::copies_client::CopiesClient;
@@ -59,6 +59,8 @@ pub(super) struct Contact {
     pub(super) is_drained: Cell<bool>,
     /// The version of the revocations that the copy has from its journal, until the leader has answered.
     pub(super) recalled: Cell<Option<u64>>,
+    /// The bound of a restore, and the version of the earlier revocations that this process has repeated after it.
+    pub(super) repeated: Cell<Option<(Horizon, u64)>>,
     /// Whether an operator wants the copy to have no connection to its database.
     pub(super) detached: watch::Sender<bool>,
 }
@@ -89,6 +91,19 @@ impl Contact {
             .borrow()
             .values()
             .any(|one| Some(&one.disk) == id.as_ref() || one.restoring && one.disk.is_empty())
+    }
+
+    /// Whether a restore of the cluster is unfinished.
+    pub(super) fn is_restoring(&self) -> bool {
+        self.standings.borrow().values().any(|one| one.restoring)
+    }
+
+    /// Whether the cluster is being restored, and knows the name only with a lower id than `participant`. Ids only grow,
+    /// so a journal with this one was registered after the restored state.
+    pub(super) fn is_older_than(&self, participant: u32) -> bool {
+        let is_older =
+            |one: &v1::Standing| one.restoring && (1..participant).contains(&one.participant);
+        self.standings.borrow().values().any(is_older)
     }
 
     /// Whether the participant has never had a journal with this `id`, as far as the replicas can tell.

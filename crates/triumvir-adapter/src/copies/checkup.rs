@@ -161,7 +161,8 @@ impl<S: JournalServer> Copy<S> {
             Some(Obstacle::Locked(why)) => {
                 // The reason must not wait for the cluster.
                 self.set_ailment(Some((CopyFault::Database, why.clone())));
-                let _ = timeout(EVERY, self.release_locks(connection)).await;
+                // The session that has locked the journal may wait for prepared work.
+                let _ = timeout(EVERY, self.release_locks(connection, true)).await;
                 return Err(why.clone());
             }
             Some(Obstacle::Stalled(why)) => return Err(why.clone()),
@@ -181,22 +182,48 @@ impl<S: JournalServer> Copy<S> {
         Ok(found)
     }
 
-    /// The session that has locked the journal may wait for prepared work, which no holder can end now. But a recorded
-    /// abort is evidence enough to roll work back, whatever the journal says.
-    async fn release_locks(&self, connection: &mut S::Connection) -> anyhow::Result<()> {
+    /// While the cluster refuses the journal for this `fault`, no holder ends the work that applications go on preparing. They
+    /// are told that it is aborted, and their retries would wait for its locks. All other work is left to the operator.
+    pub(super) async fn release_while_refused(&self, fault: CopyFault) {
+        use CopyFault::{JournalDamaged, JournalMissing, JournalMoved, JournalOld};
+        // After the other refusals, this is not the participant's database, or not its cluster.
+        let may_be_own = matches!(
+            fault,
+            JournalOld | JournalMissing | JournalDamaged | JournalMoved
+        );
+        if !may_be_own || !self.server.has_work() || !self.checkups.is_own.get() {
+            return;
+        }
+        let release = async {
+            if let Ok(mut connection) = self.server.open().await
+                && self.release_locks(&mut connection, false).await.is_ok()
+            {
+                self.server.close(connection).await;
+            }
+        };
+        let _ = timeout(EVERY, release).await;
+    }
+
+    /// Rolls back aborted work that no holder can end now. A recorded abort is evidence enough for that, whatever the journal
+    /// says. With `decides`, the cluster first aborts overdue work of which it has no record.
+    async fn release_locks(
+        &self,
+        connection: &mut S::Connection,
+        decides: bool,
+    ) -> anyhow::Result<()> {
         if !self.checkups.is_own.get() {
             return Ok(());
         }
         let cluster = Cluster::of::<anyhow::Error>(&self.settings.participant)?;
         let prepared = self.server.prepared(connection).await;
         for work in prepared.map_err(anyhow::Error::msg)? {
-            if work.is_overdue {
+            if decides && work.is_overdue {
                 cluster.decide(work.txn).await?;
             }
             if cluster.recorded(work.txn).await?.aborted {
                 match self.server.roll_back(connection, work.txn).await {
                     Ok(()) => {
-                        tracing::info!(txn = %work.txn, "rolled back aborted work while the journal is locked")
+                        tracing::info!(txn = %work.txn, "rolled back aborted work while the journal cannot be used")
                     }
                     Err(why) => {
                         tracing::debug!(txn = %work.txn, why, "cannot roll back aborted work")

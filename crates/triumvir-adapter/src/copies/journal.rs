@@ -141,8 +141,8 @@ pub trait JournalServer: Send + 'static {
         async { Ok(Vec::new()) }
     }
 
-    /// Rolls back the work of a transaction whose abort is recorded. Needs no lock. Only called after
-    /// [`Obstacle::Locked`].
+    /// Rolls back the work of a transaction whose abort is recorded. Needs no lock. Called after [`Obstacle::Locked`], and
+    /// while the cluster refuses the journal. If the work is still prepared afterwards, the call is repeated.
     #[doc(hidden)]
     fn roll_back(
         &self,

@@ -221,12 +221,14 @@ impl<S: JournalServer> Copy<S> {
         connection: &mut S::Connection,
         found: &Found,
     ) -> Result<(), String> {
-        use CopyFault::{JournalDamaged, JournalForeign, JournalMissing, JournalMoved, JournalOld};
+        use CopyFault::{
+            JournalDamaged, JournalForeign, JournalMissing, JournalMoved, JournalNewer, JournalOld,
+        };
         match (order.action(), self.refusal().await?) {
-            (JournalAction::Accept, (JournalMoved, _)) => Ok(()),
+            (JournalAction::Accept, (JournalMoved | JournalNewer, _)) => Ok(()),
             (
                 JournalAction::GoOn,
-                (JournalOld | JournalMissing | JournalDamaged | JournalMoved, _),
+                (JournalOld | JournalMissing | JournalDamaged | JournalMoved | JournalNewer, _),
             ) => {
                 let Some(loss) = &order.loss else {
                     return Ok(());

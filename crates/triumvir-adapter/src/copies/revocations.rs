@@ -1,19 +1,21 @@
 //! Keeps the cluster's revocations in the journal. A restore of the cluster loses those that are newer than its backup, and
-//! the holder of a hosted adapter then repeats them. A copy apart has no data directory, so it reads them before it serves.
+//! hosted copies then repeat them. A copy apart has no data directory, so it reads them before it serves.
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 use triumvir_client::Client;
 use triumvir_participant::tables::Header;
-use triumvir_protocol::Horizon;
+use triumvir_protocol::{Horizon, LogMark};
 use triumvir_wire::{Code, v1};
 
-use super::JournalServer;
 use super::standby::Copy;
+use super::{JournalServer, next_tick};
 
 /// How long the holder's other work may wait for the cluster.
 const REVOKE_MAX: Duration = Duration::from_secs(1);
+/// How often a hosted copy looks whether the cluster has lost revocations.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// See [`Header::revocations`].
 pub(super) type Kept = Option<(Horizon, v1::Revocations)>;
@@ -72,42 +74,94 @@ impl<S: JournalServer> Copy<S> {
         Ok(())
     }
 
-    /// Takes the next step that brings the cluster's list and the one that is `kept` together.
+    /// Whether the revocations in a journal are those of this cluster. `None` if the journal or the cluster cannot tell.
+    pub(super) fn has_own_revocations(&self, header: &Header) -> Option<bool> {
+        let (cluster, marks) = (header.revocations_cluster()?, self.contact.marks()?);
+        Some(marks.iter().any(|mark| mark.cluster == cluster))
+    }
+
+    /// The cluster's mark since its last restore, and its list. `None` for a copy apart: only the certificate of a replica
+    /// may revoke.
+    fn cluster_revocations(&self) -> Option<(LogMark, v1::Revocations)> {
+        let is_hosted = self.settings.participant.guest().is_some();
+        let marks = self.contact.marks().filter(|_| is_hosted)?;
+        let mark = marks.into_iter().max_by_key(|mark| mark.restored)?;
+        Some((mark, self.credentials.gate().revocations().list()?))
+    }
+
+    /// Takes the holder's next step that brings the cluster's list and the one that is `kept` together.
     pub(super) async fn keep_revocations(
         &self,
         connection: &mut S::Connection,
         kept: &mut Kept,
     ) -> Result<(), String> {
-        // Only the certificate of a replica may revoke.
-        let is_hosted = self.settings.participant.guest().is_some();
-        let marks = self.contact.marks().into_iter().flatten();
-        let restored = marks.map(|mark| mark.restored).max();
-        let list = self.credentials.gate().revocations().list();
-        let (Some(restored), Some(list), true) = (restored, list, is_hosted) else {
+        let Some((mark, list)) = self.cluster_revocations() else {
             return Ok(());
         };
+        let is_drained = self.contact.is_drained.get();
         match kept {
-            Some((before, old)) if *before < restored => {
-                let repeated = timeout(REVOKE_MAX, self.revoke_again(old, &list));
-                match self.pinging(connection, repeated).await? {
+            Some((before, old)) if *before < mark.restored => {
+                let repeated = timeout(REVOKE_MAX, self.repeat_once(mark.restored, old, &list));
+                if self.pinging(connection, repeated).await? == Ok(true) {
                     // The next call stores the list, which has them by then.
-                    Ok(Ok(())) => (*before, old.version) = (restored, list.version - 1),
-                    Ok(Err(error)) => {
-                        tracing::warn!(%error, "cannot repeat the revocations from before the restore")
-                    }
-                    Err(_) => {}
+                    (*before, old.version) = (mark.restored, list.version - 1);
                 }
             }
             Some((_, old)) if old.version >= list.version => {}
+            // A dump may lock the tables of a drained database, so only a change of who is revoked is worth a write.
+            Some((_, old)) if is_drained && old.entries == list.entries => {}
             None if list.entries.is_empty() => {}
-            _ if self.contact.is_drained.get() => {}
             _ => {
-                self.write(connection, &Header::put_revocations(restored, &list))
+                self.write(connection, &Header::put_revocations(&mark, &list))
                     .await?;
-                *kept = Some((restored, list));
+                *kept = Some((mark.restored, list));
             }
         }
         Ok(())
+    }
+
+    /// Repeats the revocations in the journal while a restore is unfinished. That needs no term, so it also works if the
+    /// cluster refuses the journal, or a holder cannot start. Never returns.
+    pub(super) async fn repeat_revocations(&self) {
+        if self.settings.participant.guest().is_none() || !self.credentials.are_encrypted() {
+            std::future::pending::<()>().await;
+        }
+        loop {
+            sleep_until(next_tick(LOOK_EVERY)).await;
+            if self.contact.is_restoring()
+                && let Some((before, old)) = self.found_revocations()
+                && let Some((mark, list)) = self.cluster_revocations()
+                && before < mark.restored
+            {
+                self.repeat_once(mark.restored, &old, &list).await;
+            }
+        }
+    }
+
+    /// The revocations that the last look at the journal has found, if they are known to be those of this cluster.
+    fn found_revocations(&self) -> Kept {
+        let found = self.checkups.found.borrow();
+        let is_own = self.has_own_revocations(&found.header)?;
+        found.header.revocations.clone().filter(|_| is_own)
+    }
+
+    /// Whether the cluster has got `old` since its restore with the bound `restored`. A process sends them only once,
+    /// because an operator may allow one of these callers afterwards.
+    async fn repeat_once(
+        &self,
+        restored: Horizon,
+        old: &v1::Revocations,
+        list: &v1::Revocations,
+    ) -> bool {
+        let done = Some((restored, old.version));
+        if self.contact.repeated.get() != done {
+            if let Err(error) = self.revoke_again(old, list).await {
+                tracing::warn!(%error, "cannot repeat the revocations from before the restore");
+                return false;
+            }
+            self.contact.repeated.set(done);
+        }
+        true
     }
 
     /// Revokes those of `old` that the cluster's `list` lacks.

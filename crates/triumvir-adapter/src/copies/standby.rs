@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::net::TcpSocket;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use triumvir_participant::{Config, StartError};
 use triumvir_transport::Credentials;
 use triumvir_wire::v1::CopyFault;
@@ -139,6 +139,7 @@ impl<S: JournalServer> Copy<S> {
             _ = stop => {}
             () = self.work() => {}
             () = announce => {}
+            () = self.repeat_revocations() => {}
             () = self.credentials.clone().watch() => {}
         }
         // The process may go on without this copy.
@@ -207,7 +208,18 @@ impl<S: JournalServer> Copy<S> {
                 _ => PROBLEM,
             };
             self.fail(fault, state);
-            let _ = timeout(wait, self.is_permitted.notified()).await;
+            let rest = async {
+                let until = Instant::now() + wait;
+                if wait == PROBLEM {
+                    self.release_while_refused(fault).await;
+                }
+                sleep_until(until).await;
+            };
+            tokio::select! {
+                biased;
+                () = self.is_permitted.notified() => {}
+                () = rest => {}
+            }
         }
     }
 

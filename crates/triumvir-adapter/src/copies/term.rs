@@ -12,9 +12,10 @@ use tokio::sync::mpsc;
 use triumvir_participant::tables::{Changes, Header, Job, Oversight, Prune, Stored, Tables};
 use triumvir_participant::{Builder, Config, DataFolder, Resource, RunError, TxnId};
 use triumvir_wire::Code;
-use triumvir_wire::v1::CopyFault;
+use triumvir_wire::v1::{CopyFault, JournalAction};
 
 use super::admission::Plan;
+use super::announce::Contact;
 use super::panics::Panics;
 use super::standby::Copy;
 use super::{Host, JournalServer, Settings, State, Term};
@@ -28,6 +29,8 @@ const CLEARED_AT_ONCE: u32 = 10_000;
 
 pub(super) const NO_LEADER: &str = "a new journal needs a leader, and all replicas must have a version that knows journals in databases";
 const REPLACED: &str = "its journal had gone back, and was given up with --replace-lost-folder";
+const NEWER: &str = "the cluster was restored from a state that is older than this journal, and knows only a former one. \
+                     `triumvir journal accept` takes this one back with its content";
 
 /// Runs the participant of a term, until it cannot go on.
 pub(super) type Start<F> =
@@ -185,6 +188,9 @@ impl<S: JournalServer> Copy<S> {
         let (jobs, mut queue) = mpsc::unbounded_channel();
         let begun = self.begin(&mut connection, admission.plan, jobs, memory);
         let (mut term, header) = begun.await?;
+        // The journal keeps its content and its id, and replaces the former one again, as it did in the lost cluster.
+        term.config.replace_lost_folder |= self.permitted(&found) == Some(JournalAction::Accept)
+            && self.contact.is_older_than(header.participant);
         if memory.refused.is_none() {
             self.set(State::Holder { registered: false });
         }
@@ -207,7 +213,7 @@ impl<S: JournalServer> Copy<S> {
             Err(end) = self.serve(&mut connection, &mut queue, memory, (&header, &found.place)) => end,
             Err::<(), _>(end) = admit_later => end,
             stopped = participant => match stopped {
-                Ok(Ok(error)) => after(&error, &header, memory),
+                Ok(Ok(error)) => after(&error, &header, &self.contact, memory),
                 Ok(Err(end)) => end,
                 Err(error) => End::Trouble(error.to_string()),
             },
@@ -287,12 +293,16 @@ impl<S: JournalServer> Copy<S> {
         // An operator's order has named what is lost.
         let is_unreported = self.permit.borrow().is_none() && self.settings.dev.is_none();
         let is_old = self.notes.borrow().fault == CopyFault::JournalOld;
-        let is_complete = self.contact.is_drained.get() && Header::of(stored).is_drained;
+        let header = Header::of(stored);
+        let is_complete = self.contact.is_drained.get() && header.is_drained;
         if is_unreported && is_old && !is_complete {
             let reported = self.report_loss(REPLACED, Vec::new());
             self.pinging(connection, reported).await??;
         }
-        let changes = stored.abandon(self.settings.survives);
+        let changes = match self.has_own_revocations(&header) {
+            Some(false) => stored.abandon(self.settings.survives),
+            Some(true) | None => stored.abandon_except_revocations(self.settings.survives),
+        };
         self.server.write(connection, &changes).await
     }
 
@@ -329,11 +339,15 @@ impl<S: JournalServer> Copy<S> {
 }
 
 /// What follows from the `error` with which the participant has stopped, whose journal began with this `header`.
-fn after(error: &RunError, header: &Header, memory: &mut Memory) -> End {
+fn after(error: &RunError, header: &Header, contact: &Contact, memory: &mut Memory) -> End {
     let (fault, is_for_good) = match error {
         RunError::Refused(failure) => match failure.code {
             Code::OldCopy => (CopyFault::JournalOld, true),
             Code::DiskReplaced | Code::ParticipantRemoved => (CopyFault::JournalMissing, true),
+            Code::OtherDisk if contact.is_older_than(header.participant) => {
+                memory.refused = Some(None);
+                return End::Refused(CopyFault::JournalNewer, NEWER.to_owned());
+            }
             Code::OtherDisk => (CopyFault::JournalMissing, false),
             Code::WrongCluster => (CopyFault::JournalForeign, false),
             _ => (CopyFault::Unspecified, false),

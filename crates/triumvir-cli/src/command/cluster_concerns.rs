@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 use triumvir_client::StatusResponse;
+use triumvir_wire::ids;
+use triumvir_wire::released::says_batch;
 use triumvir_wire::v1::Loss;
 
 use crate::view;
@@ -25,6 +27,8 @@ pub(super) struct LossView {
     count: u64,
     /// The latest first.
     transactions: Vec<String>,
+    /// Those of them that are batches of an outbox's relay.
+    batches: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -36,11 +40,14 @@ struct RefusedView {
 
 impl LossView {
     pub(super) fn new(loss: &Loss) -> Self {
+        let txns = loss.txns.iter();
+        let batches = txns.filter(|txn| ids::txn("txns", txn).is_ok_and(says_batch));
         Self {
             participant: loss.participant.clone(),
             why: loss.why.clone(),
             count: loss.count,
             transactions: loss.txns.iter().map(|txn| view::txn_text(txn)).collect(),
+            batches: batches.map(|txn| view::txn_text(txn)).collect(),
         }
     }
 }

@@ -10,7 +10,7 @@ use triumvir_client::Code;
 use triumvir_wire::v1;
 use triumvir_wire::v1::maintenance_client::MaintenanceClient;
 
-use super::prepared::{connect, timed};
+use super::prepared::{at_participant, connect, timed};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::globals::Globals;
@@ -129,7 +129,7 @@ async fn ask(name: &str, globals: &Globals) -> anyhow::Result<v1::DrainResponse>
 }
 
 fn refused(status: tonic::Status) -> Failure {
-    triumvir_client::Failure::from_status(&status).into()
+    at_participant(triumvir_client::Failure::from_status(&status))
 }
 
 /// What an unfinished transaction waits for.

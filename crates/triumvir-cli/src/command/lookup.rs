@@ -90,6 +90,18 @@ pub(crate) async fn outcome(
     if !report.ended_otherwise.is_empty() {
         return Err(ended_otherwise(&report).into());
     }
+    // Only the description tells of a commit that a participant has confirmed, and has lost since.
+    if matches!(report.outcome, Some(Outcome::Committed))
+        && let Ok(described) = client.describe(args.txn).await
+    {
+        let branches = described.branches.iter();
+        for branch in branches.filter(|one| !one.ended_otherwise.is_empty()) {
+            let (name, how) = (&branch.participant, view::plain(&branch.ended_otherwise));
+            output.note(format!(
+                "warning: {name} did not follow the decision: {how}"
+            ));
+        }
+    }
     match &report.outcome {
         Some(Outcome::Committed) => Ok(Exit::Ok.into()),
         Some(Outcome::Aborted(_)) => Ok(Exit::Aborted.into()),

@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use futures::future::join_all;
 use serde::Serialize;
 use tokio::time::timeout;
-use triumvir_client::{Client, TxnId};
+use triumvir_client::{Client, Code, TxnId};
 use triumvir_transport::{Expected, Link, Role, Timeouts};
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::{ids, v1};
@@ -352,7 +352,10 @@ async fn connect_at(name: &str, address: &str, globals: &Globals) -> anyhow::Res
     let target = credentials.target(address, expected, timeouts)?;
     let link = target.connect_link().await.map_err(|failure| {
         let message = format!("cannot connect to {name}: {}", failure.detail);
-        Failure::coded(Exit::Unreachable, failure.code, message)
+        match failure.code {
+            Code::Unreachable => down(message),
+            code => Failure::coded(Exit::Unreachable, code, message),
+        }
     })?;
     Ok(link)
 }
@@ -370,5 +373,26 @@ fn refused(status: tonic::Status) -> Failure {
             "this participant has an old version, which cannot list its transactions: update it",
         );
     }
-    triumvir_client::Failure::from_status(&status).into()
+    at_participant(triumvir_client::Failure::from_status(&status))
+}
+
+/// The failure of a call to a participant. The replicas have just told its address, so it is not they who are unreachable.
+pub(super) fn at_participant(failure: triumvir_client::Failure) -> Failure {
+    match failure.code {
+        Code::Unreachable => Failure {
+            applied: Some(failure.applied.as_str()),
+            ..down(failure.detail)
+        },
+        _ => failure.into(),
+    }
+}
+
+fn down(why: impl std::fmt::Display) -> Failure {
+    let message = format!(
+        "the replicas answer, but the participant has no working holder, or cannot be reached: {why}"
+    );
+    Failure::coded(Exit::Unreachable, Code::ParticipantAway, message).next(
+        "run `triumvir cluster status`, which says why and names the remedy. If the cluster refuses the participant's \
+         journal, `triumvir journal show NAME` lists what is lost and what is still prepared",
+    )
 }

@@ -71,6 +71,11 @@ impl Hosted {
             Some(Outbox { database, .. }) => Err(Failure::usage(format!(
                 "--outbox: {database} is not a database that keeps its own journal"
             ))
+            .next(format!(
+                "an outbox needs the journal in its database. Let the role create tables. In a dump of production, drop \
+                 the tables triumvir_journal and triumvir_participant, and empty triumvir_outbox. Remove {} if it exists",
+                data.join(database).display()
+            ))
             .into()),
         }
     }

@@ -18,6 +18,7 @@ use crate::branches::Seen;
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::{Kill, Session, end};
 use crate::finish::marker::{Prepared, State};
+use crate::xid::Xids;
 
 /// The error number for an XID that the server does not know.
 pub(crate) const UNKNOWN_XID: u16 = 1397;
@@ -234,6 +235,20 @@ impl MariadbAdapter {
     ) -> Result<Vec<TxnId>, DatabaseError> {
         self.xids.recover(connection).await
     }
+}
+
+/// Tries once to roll back a branch that has a marker, for a copy without a term.
+pub(crate) async fn roll_back(
+    connection: &mut Connection,
+    xids: &Xids,
+    txn: TxnId,
+) -> Result<(), DatabaseError> {
+    if let State::Prepared(prepared) = marker::state(connection, &xids.participant, txn).await?
+        && detach(connection, prepared, Decision::Abort).await?
+    {
+        finish(connection, &xids.sql(txn), Decision::Abort).await?;
+    }
+    Ok(())
 }
 
 /// Ends the connection that has prepared a branch. Returns whether it is gone. While it is open, the server answers that

@@ -28,7 +28,7 @@ use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name::{Claim, Name};
 use crate::connect::name_lock::{self, Facts, MAY_NOT_RECOVER, Problem};
 use crate::connect::server::Server;
-use crate::finish::marker;
+use crate::finish::{self, marker};
 use crate::xid::Xids;
 
 const ONLY_OUTBOX: &str = "the setting outbox_only allows nothing but the outbox";
@@ -266,13 +266,20 @@ impl JournalServer for Journal {
             Err(error) if link.hindrance.is_some() && error.is(&MAY_NOT_RECOVER) => Ok(Vec::new()),
             listed => listed,
         };
-        // Nothing needs to be rolled back early. In MariaDB, LOCK TABLES does not wait for prepared work. In MySQL, a dump
+        // Nothing needs to be aborted early. In MariaDB, LOCK TABLES does not wait for prepared work. In MySQL, a dump
         // waits for it at `triumvir_branch`, whose name comes before those of the journal's tables.
         let work = |txn| PreparedWork {
             txn,
             is_overdue: false,
         };
         Ok(txns.map_err(reason)?.into_iter().map(work).collect())
+    }
+
+    async fn roll_back(&self, link: &mut Link, txn: TxnId) -> Result<(), String> {
+        let participant = self.participant.clone();
+        finish::roll_back(&mut link.connection, &Xids { participant }, txn)
+            .await
+            .map_err(reason)
     }
 }
 

@@ -104,6 +104,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         return drop(shared.give_up(at.name(), &relay.writes).await);
     };
     relay.count(0);
+    shared.note_renewal(&relay.writes).await;
     let mut retry = RETRY_MIN;
     loop {
         let turn = shared.turns[at.name()].lock().await;
@@ -147,6 +148,7 @@ impl<T: Table> Relay<T> {
             return Ok(PAUSE_MAX);
         }
         self.shared.claim(self.at.name(), &self.writes).await?;
+        self.shared.check_repaired(&self.writes).await?;
         let changed = self.progress().changed.take();
         if let Some(retried) = changed {
             (self.floor, self.held) = Default::default();

@@ -20,7 +20,7 @@ const REPLICAS: TableDefinition<'_, (), &[u8]> = TableDefinition::new(REPLICAS_N
 const SEEN: TableDefinition<'_, (), &[u8]> = TableDefinition::new("journal_seen");
 
 pub(super) const HORIZON: &str = "horizon";
-const PARTICIPANT: &str = "participant";
+pub(super) const PARTICIPANT: &str = "participant";
 const INCARNATION: &str = "incarnation";
 const NAME_SINCE: &str = "name-since";
 const NONCE: &str = "nonce";

@@ -227,7 +227,8 @@ impl Report {
             ),
         };
         format!(
-            "\nthe new cluster is in {}. Start it:\n  {}\nThen add replicas with `triumvir cluster add`{sagas}",
+            "\nthe new cluster is in {}. Start it:\n  {}\nThen add replicas: with `triumvir cluster update` if you have the cluster's directory, and \
+             otherwise with `triumvir cluster add`{sagas}",
             self.data.display(),
             self.command
         )

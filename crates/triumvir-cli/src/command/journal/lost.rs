@@ -1,9 +1,12 @@
 //! What `triumvir journal show` and `go-on` tell an operator about a journal, and about the commits that it lacks.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use triumvir_client::TxnId;
 use triumvir_findings::may_lack_commits;
 use triumvir_wire::ids;
+use triumvir_wire::released::says_batch;
 use triumvir_wire::v1::{self, CopyFault};
 
 use super::compare::{Lacking, compare, is_comparable};
@@ -33,6 +36,10 @@ pub(super) struct Report {
     still_prepared: Vec<String>,
     /// Committed elsewhere, and the journal cannot say whether the work was done.
     to_check: Vec<String>,
+    /// Those in `lost` and `to_check` that are batches of an outbox's relay, and no transactions of clients.
+    batches: BTreeSet<String>,
+    /// The participants whose journals are in a database, and are not known to have lost commits.
+    intact: Vec<String>,
     /// The participants whose journals are not in a database. Only the leader can list transactions with these alone.
     not_compared: Vec<String>,
     /// Why the journals of other databases could not be read.
@@ -89,6 +96,8 @@ impl Report {
                     || copies.any(|copies| copies.name == **name && may_lack_commits(copies))
             };
             report.also_lost = others.iter().filter(has_lost).cloned().collect();
+            let intact = others.iter().filter(|name| !has_lost(name));
+            report.intact = intact.cloned().collect();
             report.not_compared = without;
             report.set_lists(compare(journal, &others).await?);
         }
@@ -102,6 +111,8 @@ impl Report {
         self.to_check = texts(&lacking.to_check);
         self.missing = [lacking.lost, lacking.to_check].concat();
         self.missing.sort_unstable();
+        let batches = self.missing.iter().filter(|txn| says_batch(**txn));
+        self.batches = batches.map(ToString::to_string).collect();
         (self.unread, self.compared) = (lacking.unread, true);
     }
 
@@ -113,7 +124,9 @@ impl Report {
     /// What the cluster shall show as lost. Empty lists prove nothing, because not every transaction is in another
     /// journal. But a drained participant has committed nothing since its journal was complete.
     pub(super) fn loss(&self, because: &str) -> Option<v1::Loss> {
-        let latest = self.missing.iter().rev().take(NAMED_MAX);
+        // A database loses nothing with a batch, but the journal of a broker may have had the only copy of its messages.
+        let is_loss = |txn: &&TxnId| self.works_elsewhere || !says_batch(**txn);
+        let latest = self.missing.iter().rev().filter(is_loss).take(NAMED_MAX);
         (!self.is_drained || !self.missing.is_empty()).then(|| v1::Loss {
             why: format!("its journal was given up: {because}"),
             txns: latest.copied().map(ids::txn_bytes).collect(),
@@ -136,6 +149,8 @@ impl Report {
         }];
         if self.compared {
             self.add_lists(&mut lines);
+            self.add_batches(&mut lines);
+            self.add_limits(&mut lines);
         }
         if matches!(
             self.fault,
@@ -160,7 +175,6 @@ impl Report {
     }
 
     fn add_lists(&self, lines: &mut Vec<String>) {
-        let name = &self.participant;
         let lists = [
             (
                 "lost",
@@ -184,11 +198,48 @@ impl Report {
             ),
         ];
         for (title, txns, advice) in lists {
-            lines.push(format!("\n{title}: {}", txns.len()));
+            let txns = txns.iter().filter(|txn| !self.batches.contains(*txn));
+            let txns: Vec<_> = txns.collect();
+            // No source has all commits, so no number is the whole, and an empty list proves nothing.
+            lines.push(match txns.len() {
+                0 => format!("\n{title}: unknown, none was found"),
+                count => format!("\n{title}: at least {count}"),
+            });
             if !txns.is_empty() {
                 lines.push(format!("  {advice}"));
             }
             lines.extend(txns.iter().map(|txn| format!("  {txn}")));
+        }
+    }
+
+    fn add_batches(&self, lines: &mut Vec<String>) {
+        if self.batches.is_empty() {
+            return;
+        }
+        let advice = match self.works_elsewhere {
+            true => {
+                "Their messages have probably been published. Any others are lost, unless the database of their outbox \
+                 has gone back too, and has the rows again."
+            }
+            false => {
+                "Enter nothing for them. The rows that the outbox has again are delivered again. Other messages have \
+                 gone out for commits that are lost and in no list: look for them in the broker, by their time."
+            }
+        };
+        lines.push(format!("\nbatches of an outbox: {}", self.batches.len()));
+        lines.push(format!("  They are the relay's own transactions. {advice}"));
+        lines.extend(self.batches.iter().map(|txn| format!("  {txn}")));
+    }
+
+    /// Says what the lists cannot know.
+    fn add_limits(&self, lines: &mut Vec<String>) {
+        let name = &self.participant;
+        if self.intact.is_empty() {
+            lines.push(
+                "\nNo other journal is intact. So if the leader has restarted since the loss, nothing knows the lost \
+                 commits, and you must find them by their time."
+                    .to_owned(),
+            );
         }
         let blind = [&self.not_compared[..], &self.also_lost].concat();
         let alone = match blind.as_slice() {
@@ -198,7 +249,7 @@ impl Report {
         lines.push(format!(
             "\nThe lists can be incomplete. Other journals keep a day, and at most a million transactions. Those in which \
              {name} took part {alone} are listed only while the leader remembers them: the last 10,000 by default, for an \
-             hour, and none from before its restart."
+             hour, and none from before its restart. Commits without the cluster are never listed."
         ));
         lines.extend(
             self.unread
@@ -225,7 +276,8 @@ impl Report {
         let command = match self.fault {
             CopyFault::JournalOld | CopyFault::JournalMissing | CopyFault::JournalDamaged => {
                 format!(
-                    "if this is the right database, run `triumvir journal go-on {name} --because …`"
+                    "if this is the right database, stop the consumers of messages that write to it, and run `triumvir \
+                     journal go-on {name} --because …`"
                 )
             }
             CopyFault::JournalMoved => {
@@ -239,5 +291,42 @@ impl Report {
             _ => return None,
         };
         Some(format!("{command}. Otherwise correct the URL"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use triumvir_wire::released::mark_batch;
+
+    use super::*;
+
+    fn report(lost: Vec<TxnId>) -> Report {
+        let mut report = Report {
+            refused: Some("it has gone back".to_owned()),
+            ..Report::default()
+        };
+        report.set_lists(Lacking {
+            lost,
+            ..Lacking::default()
+        });
+        report
+    }
+
+    #[test]
+    fn an_empty_list_does_not_say_that_nothing_is_lost() {
+        let text = report(Vec::new()).text();
+        assert!(text.contains("lost: unknown"), "{text}");
+    }
+
+    #[test]
+    fn batches_stand_apart_and_are_a_loss_only_for_a_broker() {
+        let client = TxnId::from_u128(1);
+        let mut report = report(vec![client, mark_batch(client)]);
+        let text = report.text();
+        assert!(text.contains("lost: at least 1\n"), "{text}");
+        assert!(text.contains("batches of an outbox: 1\n"), "{text}");
+        assert_eq!(report.loss("").unwrap().txns, [ids::txn_bytes(client)]);
+        report.works_elsewhere = true;
+        assert_eq!(report.loss("").unwrap().txns.len(), 2);
     }
 }

@@ -31,6 +31,8 @@ is compared with those of the other databases. The commits that it lacks are in 
   still prepared  their work is there, and must be committed. Never enter it again
   to check        the journal does not say. Look for their rows, or in the broker or service
 
+The batches of an outbox's relay are shown apart. The lists can be incomplete, even if they are empty.
+
 Example:
   triumvir journal show stock";
 
@@ -38,9 +40,11 @@ const GO_ON_HELP: &str = "\
 After a restore, a failover that lost writes, or a TRUNCATE, the cluster refuses the journal, and
 nothing commits in that database. This gives up the old journal and begins a new one. It first has
 the cluster record what `journal show` lists as lost. That stays in `triumvir cluster status`
-until you run `triumvir participant acknowledge`.
+until you run `triumvir participant acknowledge`. If transactions of clients are lost, the
+database's outbox waits for that, too.
 
-First make sure that the URL leads to the present primary, and not to a former one or a dump.
+First make sure that the URL leads to the present primary, and not to a former one or a dump. Also
+stop the consumers of messages that write to this database: they could do their work twice.
 
 Example:
   triumvir journal go-on stock --because 'the failover at 14:02 has lost writes'";
@@ -59,6 +63,9 @@ const ACCEPT_HELP: &str = "\
 A journal remembers the database in which it was written, so that no dump can take its place. After
 a move without a drain, such as pg_upgrade or a dump and restore, this says that the new database
 is the real one. It is refused if the journal lacks something, or the old database is still in use.
+
+A cluster that was restored from a backup older than a `journal go-on` knows only the former
+journal. This makes it take the newer one back, with its content.
 
 Example:
   triumvir journal accept orders --because 'pg_upgrade to version 17'";

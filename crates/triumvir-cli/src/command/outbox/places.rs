@@ -2,11 +2,10 @@
 
 use futures::future::join_all;
 use triumvir_terminal::outbox::{self as say, Holder};
-use triumvir_wire::v1;
+use triumvir_wire::{Code, v1};
 
 use super::Place;
-use crate::command::prepared::connect;
-use crate::exit::Exit;
+use crate::command::prepared::{at_participant, connect};
 use crate::failure::Failure;
 use crate::globals::Globals;
 use crate::output::Output;
@@ -41,12 +40,15 @@ impl Places {
     ) -> anyhow::Result<Self> {
         request.destination = at.clone().unwrap_or_default();
         let mut own = holder(database, globals).await.map_err(|error| match Failure::of(&error) {
-            failure if failure.exit == Exit::Unreachable => failure
+            failure if failure.code.as_deref() == Some(Code::Unreachable.as_str()) => failure
                 .next(format!("`triumvir cluster status` says whether the replicas run, and whether {database} has a holder"))
                 .into(),
             _ => error,
         })?;
-        let described = own.describe(request.clone()).await.map_err(Failure::from)?;
+        let described = own
+            .describe(request.clone())
+            .await
+            .map_err(at_participant)?;
         let mut described = described.ok_or_else(|| {
             Failure::usage(format!("{database} has no outbox")).next(format!(
                 "name its destinations in [outbox] of server.toml, or with --outbox {database}=DESTINATION,…"
@@ -61,7 +63,7 @@ impl Places {
         let asked = brokers.iter().map(async |name| {
             let mut adapter = holder(name, globals).await?;
             let answer = adapter.describe(request.clone()).await;
-            anyhow::Ok((adapter, answer.map_err(Failure::from)?.unwrap_or_default()))
+            anyhow::Ok((adapter, answer.map_err(at_participant)?.unwrap_or_default()))
         });
         let mut adapters = Vec::new();
         for (name, answer) in brokers.iter().zip(join_all(asked).await) {

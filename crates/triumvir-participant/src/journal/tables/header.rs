@@ -1,12 +1,12 @@
 //! The rows that say whose journal it is, and where it was written. A copy reads them before it touches anything.
 
 use prost::Message as _;
-use triumvir_protocol::{Horizon, LogMark, TxnId};
+use triumvir_protocol::{ClusterId, Horizon, LogMark, TxnId};
 use triumvir_wire::v1;
 
 use super::rows::{self, CLUSTER, HOLDER, OWN};
 use super::{Changes, StateRow, Stored};
-use crate::journal::in_redb::{DRAINED, HORIZON, MARKS_NAME, REPLICAS_NAME, RESTORED};
+use crate::journal::in_redb::{DRAINED, HORIZON, MARKS_NAME, PARTICIPANT, REPLICAS_NAME, RESTORED};
 use crate::network::replicas::applies_to;
 
 /// Keys of the part [`OWN`]. Earlier versions ignore them.
@@ -15,6 +15,8 @@ const SINCE: &str = "since";
 const DAMAGE: &str = "damage";
 /// The bound of the cluster's last restore in 16 bytes, and then a message `Revocations`.
 const REVOCATIONS: &str = "revocations";
+/// The id of the cluster from which the row [`REVOCATIONS`] is, in 16 bytes.
+const REVOCATIONS_CLUSTER: &str = "revocations_cluster";
 /// A message `Revocations`.
 const REVOCATIONS_APART: &str = "revocations_apart";
 
@@ -23,6 +25,9 @@ const REVOCATIONS_APART: &str = "revocations_apart";
 pub struct Header {
     /// See [`Stored::id`].
     pub id: Option<u128>,
+    /// The id that the cluster has given to its participant. Zero if it was never registered.
+    #[doc(hidden)]
+    pub participant: u32,
     /// See [`Stored::number`].
     pub number: u64,
     /// The name of its cluster.
@@ -49,6 +54,7 @@ pub struct Header {
     /// The revocations that a holder apart has last known. It cannot repeat those of a hosted one, so it leaves them alone.
     #[doc(hidden)]
     pub revocations_apart: Option<v1::Revocations>,
+    revocations_cluster: Option<ClusterId>,
     replicas: Option<v1::ReplicaDirectory>,
 }
 
@@ -70,13 +76,15 @@ impl Header {
             let row = rows.find(|row| row.part == part && row.key == key.as_bytes())?;
             row.value.get(1..)
         };
-        let txn = |key| {
+        let number = |key| {
             let bytes = value(MARKS_NAME, key).and_then(|bytes| bytes.try_into().ok());
-            TxnId::from_u128(bytes.map_or(0, u128::from_le_bytes))
+            bytes.map_or(0, u128::from_le_bytes)
         };
+        let txn = |key| TxnId::from_u128(number(key));
         let live = stored.branches.iter().filter(|row| row.ended.is_none());
         Self {
             id: stored.id(),
+            participant: u32::try_from(number(PARTICIPANT)).unwrap_or(0),
             number: stored.number(),
             cluster: text(CLUSTER),
             mark: rows::latest_mark(stored).map(|mark| LogMark {
@@ -98,6 +106,10 @@ impl Header {
             revocations_apart: stored
                 .own(REVOCATIONS_APART)
                 .and_then(|list| v1::Revocations::decode(list).ok()),
+            revocations_cluster: stored
+                .own(REVOCATIONS_CLUSTER)
+                .and_then(|bytes| bytes.try_into().ok())
+                .map(|bytes| ClusterId(u128::from_be_bytes(bytes))),
             replicas: value(REPLICAS_NAME, "")
                 .and_then(|bytes| v1::ReplicaDirectory::decode(bytes).ok()),
         }
@@ -121,17 +133,29 @@ impl Header {
         })
     }
 
-    /// The write that sets [`revocations`](Self::revocations).
+    /// The cluster whose revocations the journal has, if it can tell. Earlier versions do not store that. The mark then
+    /// tells, unless the journal is damaged: a holder may have written its own mark into the dump of another cluster.
     #[doc(hidden)]
     #[must_use]
-    pub fn put_revocations(restored: Horizon, list: &v1::Revocations) -> Changes {
+    pub fn revocations_cluster(&self) -> Option<ClusterId> {
+        let mark = self.mark.filter(|_| self.damage.is_none());
+        self.revocations_cluster.or(mark.map(|mark| mark.cluster))
+    }
+
+    /// The write that sets [`revocations`](Self::revocations) to the `list` of the cluster with this `mark`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn put_revocations(mark: &LogMark, list: &v1::Revocations) -> Changes {
         let value = [
-            &restored.0.as_u128().to_be_bytes()[..],
+            &mark.restored.0.as_u128().to_be_bytes()[..],
             &list.encode_to_vec(),
         ]
         .concat();
         Changes {
-            put_state: vec![rows::own(REVOCATIONS, value)],
+            put_state: vec![
+                rows::own(REVOCATIONS, value),
+                rows::own(REVOCATIONS_CLUSTER, mark.cluster.0.to_be_bytes()),
+            ],
             ..Changes::default()
         }
     }
@@ -162,5 +186,20 @@ impl Header {
         let is_damage = |row: &mut StateRow| row.part == own.part && row.key == own.key;
         let row = changes.put_state.extract_if(.., is_damage).last()?;
         Some(String::from_utf8_lossy(&row.value).into_owned())
+    }
+}
+
+impl Stored {
+    /// Like [`abandon`](Self::abandon), but the revocations stay. They are the cluster's, and it may have lost them.
+    #[doc(hidden)]
+    pub fn abandon_except_revocations(&mut self, survives: impl Fn(&str) -> bool) -> Changes {
+        let keys = [REVOCATIONS, REVOCATIONS_CLUSTER, REVOCATIONS_APART];
+        let stays = |row: &mut StateRow| {
+            row.part == OWN && keys.iter().any(|key| row.key == key.as_bytes())
+        };
+        let kept: Vec<_> = self.state.extract_if(.., stays).collect();
+        let changes = self.abandon(survives);
+        self.state.extend(kept);
+        changes
     }
 }

@@ -389,3 +389,30 @@ fn an_abandoned_journal_keeps_only_what_has_ended() {
     assert!(disk != former && contents.registration.is_none() && contents.branches.is_empty());
     assert!(rows.get(id(2)).unwrap().is_some());
 }
+
+#[test]
+fn the_revocations_outlast_their_journal() {
+    let mark = LogMark {
+        cluster: ClusterId(7),
+        restored: Horizon(id(3)),
+        nonce: 1,
+        index: 1,
+    };
+    let list = v1::Revocations {
+        version: 5,
+        ..Default::default()
+    };
+    let memory = used();
+    let mut memory = memory.lock().unwrap();
+    memory.apply(Header::put_revocations(&mark, &list));
+    memory.apply(Header::put_revocations_apart(&list));
+    let mut stored = memory.stored();
+    assert_ne!(Header::of(&stored).participant, 0);
+    memory.apply(stored.abandon_except_revocations(|_| false));
+    let header = Header::of(&memory.stored());
+    assert_eq!(header, Header::of(&stored));
+    assert_eq!((header.id, header.participant), (None, 0));
+    assert_eq!(header.revocations_cluster(), Some(mark.cluster));
+    assert_eq!(header.revocations, Some((mark.restored, list.clone())));
+    assert_eq!(header.revocations_apart, Some(list));
+}

@@ -1,8 +1,8 @@
 //! Hands the orders of `triumvir journal` to copies. A copy without a term has no port, so it gets them when it announces
 //! itself. Only the leader has them, in memory: the operator's call waits, and can be repeated.
 
-use std::collections::BTreeSet;
-use std::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 use triumvir_wire::ids;
@@ -12,12 +12,18 @@ use super::drains;
 use crate::observe::concerns;
 use crate::owner::context::Context;
 
+/// After a failover or a restart, some copies still name the former server, until they have connected and announced that.
+const AGREE_WITHIN: Duration = Duration::from_secs(8);
+
 /// The orders that wait for their answers.
 #[derive(Default)]
 pub(crate) struct JournalOrders {
     waiting: Vec<Waiting>,
     /// The participants that are detached from their databases.
     detached: BTreeSet<String>,
+    /// Since when the copies of a participant are known to name different databases, and the orders that wait for that to end.
+    divided: BTreeMap<String, Instant>,
+    postponed: Vec<(v1::JournalOrder, oneshot::Sender<v1::JournalAnswer>)>,
 }
 
 struct Waiting {
@@ -42,6 +48,12 @@ impl JournalOrders {
         let participant = cx.decisions.participant(&order.participant);
         let is_up = participant.is_some_and(|id| cx.sessions.is_up(id));
         let detaches = order.action() == JournalAction::Detach;
+        if !detaches && !is_up && order.copy.is_empty() && are_divided(&copies) {
+            let since = self.divided.entry(order.participant.clone());
+            if since.or_insert_with(Instant::now).elapsed() < AGREE_WITHIN {
+                return self.postponed.push((order, reply));
+            }
+        }
         let chosen = match detaches {
             _ if copies.is_empty() => Err(
                 "no copy of this participant has announced itself. These commands are \
@@ -108,6 +120,7 @@ impl JournalOrders {
         let standing = v1::Standing {
             disks: all.map(|one| ids::number_bytes(one.disk.0)).collect(),
             disk: disk.map(ids::number_bytes).unwrap_or_default(),
+            participant: known.map_or(0, |id| id.0),
             restoring: concerns::is_restore_unfinished(cx.decisions),
             mark: cx.decisions.mark().map(Into::into),
             leads: cx.leads(),
@@ -132,8 +145,16 @@ impl JournalOrders {
         }
     }
 
-    /// Answers those who wait until all copies are detached, and forgets those who no longer wait.
+    /// Tries the postponed orders again, answers those who wait until all copies are detached, and forgets those who no
+    /// longer wait.
     pub(crate) fn advance(&mut self, cx: &Context<'_>) {
+        self.divided
+            .retain(|name, _| are_divided(&cx.sessions.copies.said(name, Instant::now())));
+        for (order, reply) in std::mem::take(&mut self.postponed) {
+            if !reply.is_closed() {
+                self.on_call(cx, order, reply);
+            }
+        }
         let is_done = |one: &mut Waiting| {
             let copies = cx
                 .sessions
@@ -159,6 +180,13 @@ fn is_drained(cx: &Context<'_>, name: &str) -> bool {
     participant.is_some_and(|id| drains::is_drained(cx.decisions, cx.sessions, id, name))
 }
 
+/// Whether `copies` name different databases.
+fn are_divided(copies: &[&v1::AnnounceRequest]) -> bool {
+    let servers = copies.iter().map(|copy| &copy.server);
+    let servers: BTreeSet<_> = servers.filter(|server| !server.is_empty()).collect();
+    servers.len() > 1
+}
+
 /// The addresses of the copies that may carry out an order. The first that announces itself gets it, because others may
 /// have died just now. No guess decides between two databases.
 fn choose(
@@ -178,9 +206,8 @@ fn choose(
     if let Some(holder) = those(&|copy| copy.holds && is_up) {
         return Ok(holder);
     }
-    let connected = copies.iter().filter(|copy| !copy.server.is_empty());
-    let servers: BTreeSet<_> = connected.clone().map(|copy| &copy.server).collect();
-    if servers.len() > 1 {
+    if are_divided(copies) {
+        let connected = copies.iter().filter(|copy| !copy.server.is_empty());
         let places = connected.map(|copy| format!("{} is in {}", copy.address, copy.server));
         return Err(format!(
             "the copies are connected to different databases: {}. Correct their URLs, or name one with --copy",

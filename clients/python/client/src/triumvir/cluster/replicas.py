@@ -74,6 +74,10 @@ class Replicas:
         elif self._above and not self._has_answered and replica == self.all()[-1]:
             self._above = 0
 
+    def has_left(self, replica: str) -> bool:
+        """Whether it was taken for a gRPC port, so that the requests now go to the ports above."""
+        return bool(self._above) and replica not in self.all()
+
     def advice(self) -> str:
         """What to check if no replica answers."""
         variable = next((name for name in os.environ if name.upper() in PROXIES and os.environ[name]), None)

@@ -185,10 +185,12 @@ class Sending:
             if is_wrong and exchange.call not in CHANGING:
                 raise Refused(str(error), {}) from None
             self.replicas.failed(replica, is_silent=True, was_reached=error.was_sent)
+            # The addresses were those of gRPC, which is no fault.
+            is_expected = self.replicas.has_left(replica)
             self.wrong = {*self.wrong, replica} if is_wrong else set()
             if self.wrong.issuperset(self.replicas.all()):
                 raise Unknown(str(error), id=exchange.txn) from None
-            self.failed(f"{replica} has not answered ({error})")
+            self.failed(f"{replica} has not answered ({error})", is_expected=is_expected)
             return None
         self.wrong.clear()
         exchange.in_doubt |= maybe_applied(content)
@@ -205,7 +207,7 @@ class Sending:
             self.refusal = answer.status, content
         return None
 
-    def failed(self, reason: str, answer: dict[str, Any] | None = None) -> None:
+    def failed(self, reason: str, answer: dict[str, Any] | None = None, *, is_expected: bool = False) -> None:
         if self.refusal:
             return
         now = time.monotonic()
@@ -217,8 +219,8 @@ class Sending:
             raise error
         # The first one tells that something is wrong. The others come several times a second.
         is_repeated = self.failures or self.exchange.call in ("renew", "heartbeat")
-        log.log(logging.INFO if is_repeated else logging.WARNING, "asking another replica: %s", reason)
-        self.failures += 1
+        log.log(logging.INFO if is_repeated or is_expected else logging.WARNING, "asking another replica: %s", reason)
+        self.failures += not is_expected
         self.failures_in_round += 1
         self.due = now
         if self.failures_in_round + len(self.open) >= len(self.replicas.all()):
