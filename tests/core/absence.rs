@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use futures::future;
 use tokio::time::timeout;
 use triumvir_client::{CommitError, Outcome, TxnId, Value, add, get, put};
-use triumvir_testkit::{Cluster, ProcessName};
+use triumvir_testkit::Cluster;
 use triumvir_tests::{
     Decision, FIRST, Load, PARTICIPANTS, Setup, System, orders, replicas, stock, wait,
 };
@@ -52,7 +52,9 @@ async fn a_follower_that_was_away_for_long_gets_a_snapshot() -> anyhow::Result<(
     let pending = system.wait_committed(pending).await?;
     let present = [leader.clone(), followers[1].clone()];
     // After two more snapshots, the entries of the first one are deleted.
-    commit_until_snapshot(&mut system, &present, seen + KEPT + 2 * SNAPSHOT_EVERY).await?;
+    system
+        .commit_until_snapshot(&present, seen + KEPT + 2 * SNAPSHOT_EVERY)
+        .await?;
 
     system.cluster.restart(away)?;
     system.cluster.wait_ready().await?;
@@ -81,41 +83,6 @@ async fn a_follower_that_was_away_for_long_gets_a_snapshot() -> anyhow::Result<(
         "{report:?}"
     );
     system.check_outcome(pending, Decision::Commit).await
-}
-
-/// Commits transactions until each of `present` has a snapshot beyond `index`.
-async fn commit_until_snapshot(
-    system: &mut System,
-    present: &[ProcessName],
-    index: u64,
-) -> anyhow::Result<()> {
-    let client = system.client.clone();
-    let mut count = 0;
-    let probe = async |cluster: &mut Cluster| {
-        count += 1;
-        let filler = client
-            .transaction()
-            .at(PARTICIPANTS[0], put(format!("filler-{count}"), "x"))
-            .at(PARTICIPANTS[1], put(format!("filler-{count}"), "x"));
-        filler.commit().await.map_err(|error| error.to_string())?;
-        for process in present {
-            let status = cluster
-                .status(process)
-                .await
-                .map_err(|error| error.to_string())?;
-            if status.snapshot <= index {
-                return Err(format!(
-                    "{process}: the snapshot ends at {}",
-                    status.snapshot
-                ));
-            }
-        }
-        Ok(())
-    };
-    Ok(system
-        .cluster
-        .wait_until("snapshots that the follower does not have", probe)
-        .await?)
 }
 
 /// Proves: restarting all replicas one after the other, the leader first, aborts no transaction,

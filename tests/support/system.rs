@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use triumvir_client::{Client, KvReader, OutcomeReport, TxnId, Value};
+use triumvir_client::{Client, KvReader, OutcomeReport, TxnId, Value, put};
 use triumvir_testkit::{Cluster, ClusterError, ProcessName};
 use triumvir_wire::v1::{State, StatusResponse};
 
@@ -79,6 +79,41 @@ impl System {
     pub async fn wait_status(&self, replica: &ProcessName) -> anyhow::Result<StatusResponse> {
         let probe = async || Ok(self.cluster.status(replica).await);
         wait(&format!("the status of {replica}"), probe).await
+    }
+
+    /// Commits transactions until each of `present` has a snapshot beyond `index`.
+    pub async fn commit_until_snapshot(
+        &mut self,
+        present: &[ProcessName],
+        index: u64,
+    ) -> anyhow::Result<()> {
+        let client = self.client.clone();
+        let mut count = 0;
+        let probe = async |cluster: &mut Cluster| {
+            count += 1;
+            let filler = client
+                .transaction()
+                .at(PARTICIPANTS[0], put(format!("filler-{count}"), "x"))
+                .at(PARTICIPANTS[1], put(format!("filler-{count}"), "x"));
+            filler.commit().await.map_err(|error| error.to_string())?;
+            for process in present {
+                let status = cluster
+                    .status(process)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                if status.snapshot <= index {
+                    return Err(format!(
+                        "{process}: the snapshot ends at {}",
+                        status.snapshot
+                    ));
+                }
+            }
+            Ok(())
+        };
+        Ok(self
+            .cluster
+            .wait_until("snapshots that the follower does not have", probe)
+            .await?)
     }
 
     /// Pauses a process and waits until it stands still. Its threads go on until one of them has taken the signal.

@@ -295,7 +295,7 @@ async fn the_certificate_of_a_replica_is_revoked_while_the_cluster_runs() -> any
     system
         .wait_level(triumvir_wire::versions::feature_level_max())
         .await?;
-    let (_, followers) = system.roles().await?;
+    let (leader, followers) = system.roles().await?;
     let (ProcessName::Replica(id), away) = (&followers[0], &followers[1]) else {
         unreachable!("followers are replicas")
     };
@@ -329,12 +329,10 @@ async fn the_certificate_of_a_replica_is_revoked_while_the_cluster_runs() -> any
         &["--certificate", &stolen.join("tls.crt").to_string_lossy()],
     )
     .await?;
-    for key in 0..40 {
-        wait("a commit", async || {
-            Ok(commit(&system.client, &key.to_string()).await)
-        })
-        .await?;
-    }
+    // After two more snapshots, the entries of the first one are deleted.
+    let revoked = system.wait_status(&leader).await?.last_log;
+    let present = [leader, followers[0].clone()];
+    system.commit_until_snapshot(&present, revoked + 20).await?;
     system.restart_missing().await?;
     system.wait_logged(away, "installed a snapshot").await?;
     wait_refused(&thief, &address).await
