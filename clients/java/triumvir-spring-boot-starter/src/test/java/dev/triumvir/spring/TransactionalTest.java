@@ -96,6 +96,23 @@ class TransactionalTest {
         assertThat(having(number)).isEqualTo(BOTH);
     }
 
+    /** At a shutdown, Spring closes the unit before the pools. Hibernate then skips its flush without an error. */
+    @Test
+    void aClosedPersistenceUnitRollsBackOnlyItsOwnTransactions() throws SQLException {
+        try (Shop stopping = Shop.builder().with(Shop.Library.HIBERNATE).start()) {
+            EntityManagerFactory unit = stopping.context.getBean(EntityManagerFactory.class);
+            assertThatThrownBy(() -> stopping.transactions.required(() -> {
+                        SharedEntityManagerCreator.createSharedEntityManager(unit).persist(new Order(number));
+                        stopping.stock.update("insert into stock values (?)", number);
+                        unit.close();
+                    }))
+                    .hasStackTraceContaining("a persistence unit of the transaction is closed");
+            stopping.transactions.required(() -> stopping.place(other));
+        }
+        assertThat(having(number)).isEmpty();
+        assertThat(having(other)).isEqualTo(BOTH);
+    }
+
     @Test
     void hibernateAndJdbcTemplateShareABranch() throws SQLException {
         assertThatThrownBy(() -> shop.transactions.required(() -> {

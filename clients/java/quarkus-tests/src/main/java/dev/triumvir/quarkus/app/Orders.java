@@ -81,6 +81,7 @@ class Orders {
         String row = attempt + "/" + action;
         switch (action) {
             case "entity" -> entities.persist(entity(attempt));
+            case "close-unit" -> entities.getEntityManagerFactory().close();
             case "stock" -> insert(named(action), attempt);
             case "keys" -> {
                 Map<String, ?> put = Map.of("put", Map.of("key", shop + "/" + attempt, "value", "x"));

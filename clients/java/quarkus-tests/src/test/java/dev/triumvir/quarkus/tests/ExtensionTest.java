@@ -38,6 +38,8 @@ class ExtensionTest {
             assertThat(pod.get("/order/f/stock,caught-loose")).contains("RollbackException", REFUSED);
             // The pool replaces its only connection.
             assertThat(pod.get("/order/g/stock,disconnect")).contains("RollbackException");
+            // Quarkus does that at a shutdown, and Hibernate then skips its flush without an error.
+            assertThat(pod.get("/order/j/entity,stock,close-unit")).contains("RollbackException", "unit of the");
             assertThat(pod.get("/order/h/plain")).isEqualTo("committed");
 
             assertThat(SERVERS.mariadb().query("whole", "select attempt from attempts")).containsExactly("a");

@@ -171,6 +171,18 @@ public final class Coordinator {
         }
     }
 
+    void requireFlushes(Xid outer, Transaction transaction) {
+        try {
+            if (Flushes.areSkipped(Synchronizations.of(outer))) {
+                transaction.doom("a persistence unit of the transaction is closed, as at a shutdown, so Hibernate may"
+                        + " not have written its entities");
+            }
+        } catch (ReflectiveOperationException | RuntimeException e) {
+            String gap = "at a shutdown, a transaction can commit without the entities of Hibernate: " + e;
+            resources.forEach(resource -> resource.fitness.unprotected(gap));
+        }
+    }
+
     void tellUnknown(Xid outer) {
         try {
             Synchronizations.tellUnknown(outer);

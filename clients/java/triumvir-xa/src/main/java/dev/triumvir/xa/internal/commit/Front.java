@@ -60,10 +60,10 @@ public abstract class Front implements XAResource {
     @Override
     public final void commit(Xid outer, boolean onePhase) throws XAException {
         try {
-            coordinator
-                    .remove(outer)
-                    .orElseThrow(() -> new XAException(XAException.XAER_NOTA))
-                    .commit();
+            Transaction transaction =
+                    coordinator.remove(outer).orElseThrow(() -> new XAException(XAException.XAER_NOTA));
+            coordinator.requireFlushes(outer, transaction);
+            transaction.commit();
         } catch (XAException e) {
             if (e.errorCode != XAException.XA_RBROLLBACK) {
                 coordinator.tellUnknown(outer);

@@ -4,6 +4,7 @@ import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import javax.transaction.xa.Xid;
@@ -48,12 +49,16 @@ public final class Synchronizations {
                     field(narayana.loadClass(RECORD), "_theSynch"));
         }
 
-        void correct(Xid outer) throws ReflectiveOperationException {
+        List<?> records(Xid outer) throws ReflectiveOperationException {
             Object all = records.get(action.invoke(manager.invoke(null), uid.invoke(outer)));
-            for (Object record : all == null ? List.of() : (Collection<?>) all) {
-                if (synchronization.getDeclaringClass().isInstance(record)) {
-                    synchronization.set(record, corrected(synchronization.getType(), synchronization.get(record)));
-                }
+            return all instanceof Collection<?> some
+                    ? some.stream().filter(synchronization.getDeclaringClass()::isInstance).toList()
+                    : List.of();
+        }
+
+        void correct(Xid outer) throws ReflectiveOperationException {
+            for (Object record : records(outer)) {
+                synchronization.set(record, corrected(synchronization.getType(), synchronization.get(record)));
             }
         }
     }
@@ -74,7 +79,19 @@ public final class Synchronizations {
         }
     }
 
-    private static Field field(Class<?> type, String name) throws NoSuchFieldException {
+    /** Call it inside the commit. There are none with another transaction manager. */
+    static List<Object> of(Xid outer) throws ReflectiveOperationException {
+        var found = new ArrayList<Object>();
+        if (outer != null && outer.getClass().getName().equals(XID)) {
+            Internals internals = INTERNALS.get(outer.getClass());
+            for (Object record : internals.records(outer)) {
+                found.add(internals.synchronization.get(record));
+            }
+        }
+        return found;
+    }
+
+    static Field field(Class<?> type, String name) throws NoSuchFieldException {
         Field field = type.getDeclaredField(name);
         field.setAccessible(true);
         return field;
