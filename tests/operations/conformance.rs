@@ -190,7 +190,7 @@ async fn mariadb(journal: &str) -> anyhow::Result<()> {
     let url = server.url_as("root", "conformance");
     let port = server.address().port();
     let options = format!("--no-defaults --user=root --host=127.0.0.1 --port={port} conformance");
-    let client = server.program_path(if is_mysql() { "mysql" } else { "mariadb" })?;
+    let client = server.program_path("mariadb")?;
     let path = with_path(client.parent().context("a folder")?)?;
     let variables = [
         ("TRIUMVIR_URL", &*url),

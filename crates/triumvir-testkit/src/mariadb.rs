@@ -133,13 +133,18 @@ impl Mariadb {
         client
     }
 
-    /// The path of a program that belongs to the server.
+    /// The path of a program that belongs to the server. With MySQL, a name of MariaDB's stands for its counterpart.
     ///
     /// # Errors
     ///
     /// It is not installed.
     pub fn program_path(&self, name: &str) -> Result<PathBuf, DatabaseServerError> {
-        program(name)
+        program(match name {
+            "mariadb" => either("mariadb", "mysql"),
+            "mariadb-binlog" => either("mariadb-binlog", "mysqlbinlog"),
+            "mariadb-dump" => either("mariadb-dump", "mysqldump"),
+            other => other,
+        })
     }
 
     /// An action of the script, which will run `program`.

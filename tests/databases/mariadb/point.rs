@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use tokio::task::JoinSet;
 use triumvir_client::{CommitError, draw_txn, sql};
-use triumvir_testkit::{Cluster, Mariadb, is_mysql};
+use triumvir_testkit::{Cluster, Mariadb};
 use triumvir_tests::{PARTICIPANTS, Setup, System, is_hosted, wait};
 
 use super::depot::{Depot, USER, server};
@@ -53,13 +53,8 @@ async fn the_binary_log_is_replayed_up_to_a_point() -> anyhow::Result<()> {
     depot.order(draw_txn()).commit().await?;
     depot.wait_nothing_prepared().await?;
 
-    let name = if is_mysql() {
-        "mysqlbinlog"
-    } else {
-        "mariadb-binlog"
-    };
     let address = depot.server.address();
-    let mut read = tokio::process::Command::new(depot.server.program_path(name)?);
+    let mut read = tokio::process::Command::new(depot.server.program_path("mariadb-binlog")?);
     read.args(["--no-defaults", "--read-from-remote-server", "--user=root"]);
     read.arg(format!("--host={}", address.ip()));
     read.arg(format!("--port={}", address.port()));
@@ -142,11 +137,7 @@ async fn dumps_fit_together() -> anyhow::Result<()> {
         env!("CARGO_MANIFEST_DIR"),
         "/../docs/examples/dump-mariadb.sh"
     );
-    let dump = server.program_path(if is_mysql() {
-        "mysqldump"
-    } else {
-        "mariadb-dump"
-    })?;
+    let dump = server.program_path("mariadb-dump")?;
     let (home, dump) = (format!("HOME={folder}"), format!("DUMP={}", dump.display()));
     let env = ["env", "-C", folder, &home, &dump, "sh", script];
     let hold = ["hold", "--at", "orders", "--at", "stock", "--"];
