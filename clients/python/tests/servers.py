@@ -48,6 +48,10 @@ def can_carry():
     """Whether this kind of server has carried votes, and the cluster makes offers."""
     if os.environ.get("WITHHOLD_OFFERS"):
         return False
+    return is_mariadb()
+
+
+def is_mariadb():
     return IS_MYSQL and "MariaDB" in query("orders", "select version()")[0][0]
 
 

@@ -524,8 +524,11 @@ async def test_a_commit_that_is_lost_or_late_is_retried(app, proxy, fault):
     txn = await app.run()
     if fault == "late":
         proxy.deliver()
+    # MySQL gets the COMMIT only after it has answered the marker. A COMMIT that was never sent needs no tombstone.
+    is_sent = fault == "request" or not IS_MYSQL or servers.is_mariadb()
     found = markers()
-    assert (app.written(), app.hooks, found.pop(key_of(txn)), [*found.values()]) == ([1], app.tried[1:], False, [True])
+    assert (app.written(), app.hooks, found.pop(key_of(txn))) == ([1], app.tried[1:], False)
+    assert [*found.values()] == [True] * is_sent
 
 
 @pytest.mark.parametrize(("fault", "outcome"), [("answer", "committed"), ("request", "aborted")])
