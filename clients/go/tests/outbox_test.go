@@ -161,7 +161,7 @@ func TestARowKeepsItsTimeInAnyTimeZone(t *testing.T) {
 	}
 	exact, repeated := time.Unix(2_000_000_000, 1).In(time.FixedZone("", -7*3600)), time.Unix(1_900_000_600, 0)
 	count := func(seconds string) (rows int) {
-		stored := either("round(extract(epoch from not_before)::numeric, 6)", "unix_timestamp(not_before)")
+		stored := either("(extract(epoch from not_before) * 1e6)::bigint / 1e6", "unix_timestamp(not_before)")
 		ok(t, auditors["orders"].QueryRow("select count(*) from triumvir_outbox where "+stored+" = "+seconds).Scan(&rows))
 		return rows
 	}
