@@ -181,7 +181,8 @@ withEach("a row with a time", (stack) => {
     await until(async () => (await stored()).length);
     const [{ seconds }] = await stored();
     await takeRows();
-    assert.equal(Number(seconds), 1_900_004_200);
+    // MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
+    assert.ok([1_900_000_600, 1_900_004_200].includes(Number(seconds)), `the row has the time ${seconds}`);
   });
 
   test("keeps it in a block", async (test) => {

@@ -157,8 +157,10 @@ def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended, autumn):
     assert servers.left_prepared() == []
     seconds = "unix_timestamp(not_before)" if IS_MYSQL else "extract(epoch from not_before)"
     stored = servers.query("stock", f"select {seconds} from triumvir_outbox order by id")
-    repeated = "1900004200.000000" if IS_MYSQL else "1900000600.000000"
-    assert [one and f"{one:.6f}" for (one,) in stored] == ["2000000000.000001"] * 4 + [None, repeated]
+    *others, repeated = [one and f"{one:.6f}" for (one,) in stored]
+    assert others == ["2000000000.000001"] * 4 + [None]
+    # MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
+    assert repeated == "1900000600.000000" or (IS_MYSQL and repeated == "1900004200.000000")
 
 
 @using([stack for stack in stacks.DRIVERS if stack.autocommit] + stacks.DJANGO[:1])
