@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Error, ensure};
 use serde_json::Value;
 use tokio::process::Command;
-use triumvir_testkit::{Mariadb, Postgres};
+use triumvir_testkit::{Mariadb, Postgres, is_mysql};
 use triumvir_tests::{DEADLINE, Setup, System, run, wait};
 use triumvir_transport::Role;
 
@@ -70,6 +70,8 @@ impl Server {
                 let mut command = Command::new(own.program_path(program)?);
                 let port = format!("-P{}", own.address().port());
                 command.args(["--no-defaults", "-h127.0.0.1", &port, "-uapp", ORDERS]);
+                // MySQL 9 has GTIDs by default, and only an administrator could load a dump with them.
+                command.args((is_mysql() && !back).then_some("--set-gtid-purged=OFF"));
                 command
             }
         };
