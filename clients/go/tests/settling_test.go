@@ -307,9 +307,7 @@ func TestAbortWithTheIdOfAOnePhaseCommit(t *testing.T) {
 }
 
 func TestOnePhaseWithWaitsThatAreCancelled(t *testing.T) {
-	if isMySQL && !isMariaDB() {
-		t.Skip("MySQL goes on waiting")
-	}
+	onlyWhereCancelsShow(t)
 	p := startPrimary(t)
 	open := func(t *testing.T, library libraries.Library) *shop {
 		s := newShop(t, library)
