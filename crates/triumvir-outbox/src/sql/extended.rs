@@ -56,11 +56,8 @@ impl<Q: Queries> SqlTable<Q> {
              union all ({later} and not_before is null order by not_before limit {IDS_MAX})"
         );
         let mut ids = self.ids(&due).await?;
-        // An application may be moving or deleting one. MariaDB 10.5 cannot tell.
-        let locked = self
-            .locked(at, State::Later, &ids)
-            .await
-            .unwrap_or_default();
+        // An application may be moving or deleting one.
+        let locked = self.locked_rows(at, State::Later, &ids).await?;
         ids.retain(|id| !locked.contains(id));
         let wake = |some| {
             let these = Self::these(at, &[State::Later], some);

@@ -4,6 +4,7 @@ mod changes;
 mod definitions;
 mod extended;
 mod journals;
+mod locks;
 mod reads;
 mod words;
 
@@ -21,9 +22,7 @@ pub use self::definitions::{EXTEND_MYSQL, EXTEND_POSTGRES, MYSQL, POSTGRES};
 use self::words::{
     MYSQL_WORDS, POSTGRES_HIDES, POSTGRES_POLICY, POSTGRES_WORDS, POSTGRES_WRITERS, Words,
 };
-use crate::table::{
-    Answer, Created, Entry, Filter, Group, IDS_MAX, Range, Row, State, Table, Tally,
-};
+use crate::table::{Answer, Created, Entry, Filter, Group, Range, Row, State, Table, Tally};
 
 const OTHERS_MAX: usize = 10;
 
@@ -252,23 +251,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
     }
 
     async fn locked(&self, at: &str, state: State, ids: &[i64]) -> Answer<BTreeSet<i64>> {
-        let mut locked = BTreeSet::new();
-        for some in ids.chunks(IDS_MAX) {
-            let rows = format!(
-                "from {} where {}",
-                Self::WORDS.by_id,
-                Self::these(at, &[state], some)
-            );
-            let queries =
-                format!("select id, 0 {rows}; select id, 1 {rows} for update skip locked");
-            for row in self.query(&queries).await? {
-                match number::<u8>(&row, 1)? {
-                    0 => locked.insert(number(&row, 0)?),
-                    _ => locked.remove(&number(&row, 0)?),
-                };
-            }
-        }
-        Ok(locked)
+        self.locked_rows(at, state, ids).await
     }
 
     async fn namesakes(&self) -> Answer<Vec<String>> {
