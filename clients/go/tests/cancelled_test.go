@@ -89,9 +89,6 @@ func onlyWhereCancelsShow(t *testing.T) {
 	if isMySQL && !isMariaDB() {
 		t.Skip("MySQL goes on waiting")
 	}
-	if isMariaDB() && hasRow("orders", "select 1 from dual where version() like '10.5.%'") {
-		t.Skip("MariaDB 10.5 counts a cancelled wait as acknowledged, which docs/exceptions.md lists")
-	}
 }
 
 func TestWaitsThatAreCancelledAtOnce(t *testing.T) {

@@ -179,11 +179,12 @@ func TestARowKeepsItsTimeInAnyTimeZone(t *testing.T) {
 				errorOf(h.Execer.ExecContext(ctx, either("select 1", "set time_zone = default"))))
 		}))
 		equal(t, count("2000000000.000001"), 3)
-		timely := count("1900000600")
-		if isMySQL { // MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
-			timely += count("1900004200")
+		stored := "1900000600"
+		// MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
+		if isMySQL && !hasRow("orders", "select 1 from dual where false /*M!110800 or true */") {
+			stored = "1900004200"
 		}
-		equal(t, timely, 1)
+		equal(t, count(stored), 1)
 		equal(t, len(takeRows(t)), 5)
 	})
 	ok(t, outbox.Start(t.Context(), triumvir.NotBefore(auditors["orders"], time.Unix(-5, 0)), "order", "1", nil))

@@ -182,7 +182,8 @@ withEach("a row with a time", (stack) => {
     const [{ seconds }] = await stored();
     await takeRows();
     // MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
-    assert.ok([1_900_000_600, 1_900_004_200].includes(Number(seconds)), `the row has the time ${seconds}`);
+    const [{ exact }] = await query("orders", "select 0 /*M!110800 + 1 */ as exact");
+    assert.equal(Number(seconds), Number(exact) ? 1_900_000_600 : 1_900_004_200);
   });
 
   test("keeps it in a block", async (test) => {

@@ -160,7 +160,8 @@ def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended, autumn):
     *others, repeated = [one and f"{one:.6f}" for (one,) in stored]
     assert others == ["2000000000.000001"] * 4 + [None]
     # MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
-    assert repeated == "1900000600.000000" or (IS_MYSQL and repeated == "1900004200.000000")
+    is_exact = not IS_MYSQL or servers.query("stock", "select 0 /*M!110800 + 1 */")[0][0] == 1
+    assert repeated == ("1900000600.000000" if is_exact else "1900004200.000000")
 
 
 @using([stack for stack in stacks.DRIVERS if stack.autocommit] + stacks.DJANGO[:1])

@@ -1,5 +1,7 @@
 //! Rows with an earliest time, kept rows, and what is wrong around the table.
 
+use std::collections::BTreeSet;
+
 use anyhow::ensure;
 use serde_json::json;
 use triumvir_tests::{Setup, wait};
@@ -92,6 +94,45 @@ async fn times_and_kept_rows_in_postgres() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn times_and_kept_rows_in_mysql() -> anyhow::Result<()> {
     rows_wait_for_their_time_and_are_kept(Server::mysql().await?).await
+}
+
+/// Proves: among several rows that are due, exactly those stay that an open transaction has locked.
+async fn locked_rows_that_are_due_delay_no_other(server: Server) -> anyhow::Result<()> {
+    let partner = Partner::start(["200 OK"; 2]).await?;
+    let mut rig = start(server, Setup::new().one_replica(), &[("a", &partner)]).await?;
+    rig.extend().await?;
+    let later = |key| not_before(&row(&["a"], key, key), "now() + interval '1' day");
+    rig.sql(&["1", "2", "3", "4", "5"].map(later).join(";"))
+        .await?;
+    rig.wait_rows("later:5").await?;
+    // The relay must not see the rows between the moment when they are due and their locks.
+    let holder = rig.system.cluster.wait_holder(ORDERS).await?;
+    rig.system.cluster.kill(&holder).await?;
+    rig.sql("update triumvir_outbox set not_before = now() - interval '1' day")
+        .await?;
+    let mut editor = rig.session().await?;
+    let lock = |id| format!("update triumvir_outbox set part = concat(part, ' ') where id = {id}");
+    editor
+        .run(&format!("begin; {}; {}", lock(2), lock(5)))
+        .await?;
+    rig.system.restart_missing().await?;
+    rig.wait_rows("later:2").await?;
+    let delivered = || BTreeSet::from_iter(partner.confirmed());
+    ensure!(delivered().iter().eq(["1", "3", "4"]));
+    editor.run("commit").await?;
+    rig.wait_rows("").await?;
+    ensure!(delivered().len() == 5);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_rows_that_are_due_in_postgres() -> anyhow::Result<()> {
+    locked_rows_that_are_due_delay_no_other(Server::postgres().await?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_rows_that_are_due_in_mysql() -> anyhow::Result<()> {
+    locked_rows_that_are_due_delay_no_other(Server::mysql().await?).await
 }
 
 /// Proves: a kept row is sent again with its id, and Artemis does not drop it as a duplicate.

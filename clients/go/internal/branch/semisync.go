@@ -11,7 +11,12 @@ import (
 
 // When KILL QUERY ends the wait for a semi-synchronous replica, MariaDB answers OK, also to the other commits of that
 // group. So does MySQL when it shuts down. Only the status of the whole server shows it.
-const semiSyncQuery = "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
+// Old versions of MariaDB count such a wait as acknowledged, so there each cancelled statement counts as a missed one.
+const semiSyncQuery = "SELECT CONCAT_WS(',', @@server_id, " +
+	"/*M! IF(@@version REGEXP '^(10[.]([5-9]|10|11[.][0-7]-)|11[.][0-3][.])', " +
+	"(SELECT SUM(variable_value) FROM information_schema.global_status " +
+	"WHERE variable_name IN ('Com_kill', 'Max_statement_time_exceeded')), NULL), */ " +
+	"GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
 	"FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status " +
 	"WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'"
 

@@ -1,5 +1,6 @@
 // A commit succeeds if KILL QUERY in MariaDB, or a shutdown of MySQL, ends its wait for the standby server. Only the
 // server's status shows that.
+// Old versions of MariaDB count such a wait as acknowledged, so there each cancelled statement counts as a missed one.
 
 import type { Branch } from "./branch";
 
@@ -7,7 +8,11 @@ import type { Branch } from "./branch";
 const OFF_FOR = 1000;
 // Drivers return no second column of SHOW STATUS.
 const STATUS =
-  "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
+  "SELECT CONCAT_WS(',', @@server_id, " +
+  "/*M! IF(@@version REGEXP '^(10[.]([5-9]|10|11[.][0-7]-)|11[.][0-3][.])', " +
+  "(SELECT SUM(variable_value) FROM information_schema.global_status " +
+  "WHERE variable_name IN ('Com_kill', 'Max_statement_time_exceeded')), NULL), */ " +
+  "GROUP_CONCAT(variable_value ORDER BY variable_name)) " +
   "FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status " +
   "WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'";
 

@@ -1,7 +1,7 @@
 //! Tells whether a commit in MariaDB or MySQL has waited for the standby server. See docs/internals/durability.md.
 //!
 //! When KILL QUERY ends that wait, MariaDB answers OK. So does MySQL when it shuts down. Only the status of the whole server
-//! shows it.
+//! shows it. Old versions of MariaDB count such a wait as acknowledged, so there each cancelled statement counts as a missed one.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -11,7 +11,11 @@ use tokio::time::Instant;
 use super::Branch;
 use crate::{Error, lock};
 
-const STATUS: &str = "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) \
+const STATUS: &str = "SELECT CONCAT_WS(',', @@server_id, \
+    /*M! IF(@@version REGEXP '^(10[.]([5-9]|10|11[.][0-7]-)|11[.][0-3][.])', \
+    (SELECT SUM(variable_value) FROM information_schema.global_status \
+    WHERE variable_name IN ('Com_kill', 'Max_statement_time_exceeded')), NULL), */ \
+    GROUP_CONCAT(variable_value ORDER BY variable_name)) \
     FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status \
     WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'";
 /// For so long, a server that has said OFF is not asked again.

@@ -11,6 +11,14 @@ use crate::connect::connection::{Connection, DatabaseError};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How often a confirming write is tried. The first one of a connection only learns the counter.
 const WRITES_MAX: usize = 3;
+/// How many statements of all sessions were cancelled.
+const CANCELS: &str = "SELECT CAST(variable_value AS UNSIGNED) FROM information_schema.global_status \
+    WHERE variable_name IN ('Com_kill', 'Max_statement_time_exceeded')";
+
+/// These versions of MariaDB may count a cancelled wait as acknowledged. So there each cancelled statement counts as missed.
+fn hides_cancelled_waits(version: (u16, u16, u16)) -> bool {
+    matches!(version, (10, ..=10, _) | (10, 11, ..=7) | (11, ..=3, _))
+}
 
 /// What a connection has last seen of the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,10 +49,14 @@ impl Connection {
         };
         let state = value("master_status").or_else(|| value("source_status"));
         let is_on = state.is_some_and(|(_, value)| value == "ON");
+        let cancels = match is_on && hides_cancelled_waits(self.version()) {
+            true => self.rows::<u64>(CANCELS).await?.iter().sum(),
+            false => 0,
+        };
         self.semi_sync = match is_on {
             true => SemiSync::On {
                 acknowledged: count("_yes_tx"),
-                missed: count("_no_tx"),
+                missed: count("_no_tx") + cancels,
             },
             false => SemiSync::Off(Instant::now()),
         };

@@ -23,8 +23,13 @@ EXISTS = {
     "AND value = 'ON'",
 }
 # The server, its commits without an acknowledgement, ON or OFF, and those with one.
+# Old versions of MariaDB count a cancelled wait among the latter, so there each cancelled statement is added.
 STATUS = (
-    "SELECT CONCAT_WS(',', @@server_id, GROUP_CONCAT(variable_value ORDER BY variable_name)) "
+    "SELECT CONCAT_WS(',', @@server_id, "
+    "/*M! IF(@@version REGEXP '^(10[.]([5-9]|10|11[.][0-7]-)|11[.][0-3][.])', "
+    "(SELECT SUM(variable_value) FROM information_schema.global_status "
+    "WHERE variable_name IN ('Com_kill', 'Max_statement_time_exceeded')), NULL), */ "
+    "GROUP_CONCAT(variable_value ORDER BY variable_name)) "
     "FROM /*M! information_schema. */ /*!50700 performance_schema. */ session_status "
     "WHERE variable_name REGEXP '^Rpl_semi_sync_(master|source)_(no_tx|status|yes_tx)'"
 )

@@ -95,11 +95,10 @@ class OutboxTest extends SagaScenario {
         String seconds = isPostgres ? "extract(epoch from not_before)" : "unix_timestamp(not_before)";
         String query = "select cast(coalesce(" + seconds + ", 0) as decimal(20, 6)) from triumvir_outbox order by id";
         String exact = "2000000000.000001";
-        List<String> stored = server.query(database, query);
-        assertThat(stored).hasSize(6).startsWith(exact, exact, exact, "1.000000", "0.000000");
         // MariaDB 11.8 is exact. Older versions and MySQL are an hour late.
-        String latest = isPostgres ? "1900000600.000000" : "1900004200.000000";
-        assertThat(stored.get(5)).isIn("1900000600.000000", latest);
+        boolean isExact = isPostgres || server.query(database, "select 0 /*M!110800 + 1 */").contains("1");
+        String repeated = isExact ? "1900000600.000000" : "1900004200.000000";
+        assertThat(server.query(database, query)).containsExactly(exact, exact, exact, "1.000000", "0.000000", repeated);
     }
 
     @Test

@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.Locale;
 import java.util.Map;
+import java.util.regex.Pattern;
 
 /**
  * Tells from the counters of MariaDB or MySQL what its semi-synchronous replica has. No write could prove that, because
@@ -20,6 +21,12 @@ final class SemiSync {
     private static final String STATUS = "show global status where variable_name like 'Rpl_semi_sync%'"
             + " or variable_name = 'Threads_running'";
     private static final String COUNTERS = "show status like 'Rpl_semi_sync_%'";
+    /** Old versions of MariaDB count a cancelled wait as acknowledged. There, each cancelled statement is a gap. */
+    private static final String CANCELS = "select 'cancels', cast(sum(variable_value) as unsigned)"
+            + " from information_schema.global_status where variable_name in ('Com_kill', 'Max_statement_time_exceeded')";
+
+    private static final Pattern HIDES_CANCELS =
+            Pattern.compile("^(5\\.5\\.5-)?(10\\.([5-9]|10|11\\.[0-7]-)|11\\.[0-3]\\.).*MariaDB");
     private static final long POLL_MILLIS = 100;
 
     /** The variables and counters at one moment, without the prefix in which the two servers differ. */
@@ -28,7 +35,7 @@ final class SemiSync {
             var reading = new Reading(new HashMap<>());
             reading.add(connection, VARIABLES);
             if (reading.is("enabled", "ON")) {
-                reading.add(connection, STATUS);
+                reading.addCounters(connection, STATUS);
             }
             return reading;
         }
@@ -36,8 +43,15 @@ final class SemiSync {
         /** Without the variables. MySQL may have none of these names. */
         static Reading ofCounters(Connection connection) throws SQLException {
             var reading = new Reading(new HashMap<>());
-            reading.add(connection, COUNTERS);
+            reading.addCounters(connection, COUNTERS);
             return reading;
+        }
+
+        private void addCounters(Connection connection, String query) throws SQLException {
+            add(connection, query);
+            if (is("status", "ON") && HIDES_CANCELS.matcher(connection.getMetaData().getDatabaseProductVersion()).find()) {
+                add(connection, CANCELS);
+            }
         }
 
         private void add(Connection connection, String query) throws SQLException {
@@ -53,13 +67,17 @@ final class SemiSync {
             return Long.parseLong(values.getOrDefault(name, "0"));
         }
 
+        long gaps() {
+            return number("no_tx") + number("cancels");
+        }
+
         boolean continues(Reading earlier) {
             return number("server_id") == earlier.number("server_id") && hasNoGapSince(earlier);
         }
 
         /** Whether no wait has ended without an acknowledgement since then. A restart resets the counters. */
         boolean hasNoGapSince(Reading earlier) {
-            return number("no_tx") == earlier.number("no_tx") && number("yes_tx") >= earlier.number("yes_tx");
+            return gaps() == earlier.gaps() && number("yes_tx") >= earlier.number("yes_tx");
         }
 
         /** Whether each commit since then has waited, if the server waits at all. FLUSH STATUS resets the counters. */
@@ -70,6 +88,7 @@ final class SemiSync {
         /** More commits were acknowledged than were under way then. So one is later than all that was visible. */
         boolean hasOvertaken(Reading earlier) {
             return number("server_id") == earlier.number("server_id")
+                    && number("cancels") == earlier.number("cancels")
                     && number("yes_tx") >= earlier.number("yes_tx") + earlier.number("threads_running");
         }
     }
@@ -171,6 +190,6 @@ final class SemiSync {
         return now.number("wait_sessions") == 0
                 && now.number("clients") > 0
                 && now.number("yes_tx") > 0
-                && (now.number("no_tx") == 0 || (now.continues(gap) && now.hasOvertaken(gap)));
+                && (now.gaps() == 0 || (now.continues(gap) && now.hasOvertaken(gap)));
     }
 }
