@@ -117,6 +117,9 @@ impl Writing {
         self.is_registered |= registers;
         number += u64::from(registers) + u64::from(proves && self.is_registered);
         let live = |txn| known.get(&txn).filter(|row| row.ended.is_none());
+        // A carried branch can replace the aborted row of other content, which may be the only one with the number.
+        let mut put = branches.values().flatten();
+        let may_replace = put.any(|branch| branch.is_live() && branch.digest.is_carried());
         for (txn, branch) in branches {
             let note = notes.remove(&txn);
             match branch {
@@ -145,7 +148,7 @@ impl Writing {
         // only after a horizon was stored.
         let is_lost =
             has_mark && changes.put_branches.is_empty() || !changes.delete_branches.is_empty();
-        if registers || proves || horizon.is_some() || is_lost {
+        if registers || proves || horizon.is_some() || is_lost || may_replace {
             changes.put_state.push(own(NUMBER, number.to_be_bytes()));
             changes.put_state.push(own(SEEN, self.seen.clone()));
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use triumvir_protocol::{
     Ballot, Branch, BranchState, ClusterId, Digest, Horizon, HorizonNotice, Incarnation, LogMark,
-    Mode, ParticipantId, Terms,
+    Mode, ParticipantId, Terms, Voters,
 };
 use triumvir_storage::{Limits, Writer};
 use triumvir_wire::v1;
@@ -312,6 +312,27 @@ fn nothing_raises_the_number_before_the_registration() {
             .number(),
         3
     );
+}
+
+#[test]
+fn the_number_stays_when_carried_work_replaces_the_last_ended_row() {
+    let memory = Arc::default();
+    let term = HolderTerm::begin(&memory, "shop").unwrap();
+    term.register();
+    term.append([JournalEntry::Branch(id(1), branch(BranchState::Aborted))]);
+    assert_eq!(memory.lock().unwrap().stored().number(), 2);
+    let terms = Voters::new(1_002).unwrap().terms();
+    let carried = Branch {
+        digest: terms.digest,
+        ..branch(BranchState::Prepared {
+            terms,
+            age: id(1),
+            promised: Ballot::ZERO,
+            accepted: None,
+        })
+    };
+    term.append([JournalEntry::Branch(id(1), carried)]);
+    assert_eq!(memory.lock().unwrap().stored().number(), 2);
 }
 
 #[test]
