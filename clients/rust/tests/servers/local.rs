@@ -194,13 +194,16 @@ pub(crate) async fn one_attempt_runs_through_local_steps<L: Library>() -> Result
             L::send(&tx, &shop.stock, &shop.addition(step.result("b")?)).await
         });
     let inputs = ["goes on", "refuses", "fails", "ends", "is slow"];
+    let sum = 3 * 111 + 11;
     for round in 1..100 {
         for input in inputs {
             saga.start(&format!("{round} {input}"), &input.to_owned())
                 .await?;
         }
         run(&server, &saga, &[]).await?;
-        assert_eq!(shop.counters().await?, [0, round * (3 * 111 + 11)]);
+        assert_eq!(shop.counters().await?, [0, sum]);
+        // The table's constraint would refuse the sum of three rounds.
+        shop.auditors[1].send_alone(&shop.addition(-sum)).await?;
         assert_eq!(
             shop.saga(&format!("{round} fails")).await?.failed[0].step,
             "b"
