@@ -219,7 +219,7 @@ func (t *Transaction) openSpares(ctx context.Context) func() {
 	var spares sync.WaitGroup
 	for _, shared := range t.branches {
 		if open := shared.Spare(); open != nil {
-			tasks.Spawn(&spares, func() { open(ctx) })
+			spares.Go(func() { open(ctx) })
 		}
 	}
 	return func() {

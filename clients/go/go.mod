@@ -2,4 +2,4 @@
 // triumvirgorm has pgx or GORM already. Here, go.work supplies those of the tests. Do not run `go mod tidy` here.
 module triumvir.dev/triumvir
 
-go 1.23
+go 1.27

@@ -1,5 +1,3 @@
-//go:build go1.25
-
 package tests
 
 // Runs the scripted answers that all packages share. The file explains itself.

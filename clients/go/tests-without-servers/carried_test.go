@@ -1,5 +1,3 @@
-//go:build go1.25
-
 package tests
 
 // Runs the cases of carried votes that all packages share. The file explains itself. The databases and the cluster are

@@ -1,5 +1,3 @@
-//go:build go1.25
-
 // These tests need no server and no driver, and `go test ./...` runs them. Their build constraint lets them use a newer
 // standard library than the module does.
 //

@@ -1,5 +1,3 @@
-//go:build go1.25
-
 package tests
 
 import (
@@ -10,11 +8,11 @@ import (
 	"testing"
 )
 
-// An application with old drivers, and an old Go.
+// An application with old drivers.
 const (
 	oldModule = `module shop
 
-go 1.23
+go 1.27
 
 require (
 	github.com/go-sql-driver/mysql v1.7.1

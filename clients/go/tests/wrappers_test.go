@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 	"golang.org/x/sync/errgroup"
 
 	"triumvir.dev/triumvir"
@@ -60,6 +61,28 @@ func TestOpenRowsAndPreparedStatements(t *testing.T) {
 		}
 		fails(t, errorOf(db.Prepare("nonsense")), nil, "syntax")
 	})
+}
+
+// The manual names this limit, and the way around it.
+func TestAnArrayNeedsAScanner(t *testing.T) {
+	onlyWithPostgres(t)
+	pool := must(sql.Open("pgx", dsn("orders")))
+	defer pool.Close()
+	db := triumvir.Wrap(pool)
+	defer db.Close()
+	const query = "select array['a', 'b']"
+	ok(t, pool.QueryRow(query).Scan(new([]string)))
+	scan := func(ctx Context, _ *Transaction) error {
+		fails(t, db.QueryRowContext(ctx, query).Scan(new([]string)), nil, "unsupported Scan")
+		var names []string
+		err := db.QueryRowContext(ctx, query).Scan(pgtype.NewMap().SQLScanner(&names))
+		equal(t, names, []string{"a", "b"})
+		return err
+	}
+	ok(t, scan(t.Context(), nil))
+	c := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": db}}))
+	defer c.Close()
+	ok(t, c.Transact(t.Context(), scan))
 }
 
 func TestAConnOfTheWrapperKeepsItsSession(t *testing.T) {

@@ -17,7 +17,6 @@ import (
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/jsontext"
 	"triumvir.dev/triumvir/internal/ledger"
-	"triumvir.dev/triumvir/internal/tasks"
 )
 
 // A Server is `triumvir test-server`: the real engine in memory, with a clock that the test can move. It has no TLS
@@ -76,7 +75,7 @@ func (s *Server) Client(databases map[string]any) *triumvir.Client {
 func (s *Server) Work(kind *triumvir.Saga, plan triumvir.Plan) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	tasks.Spawn(&running, func() {
+	running.Go(func() {
 		if err := kind.Work(ctx, plan); err != nil {
 			s.t.Error("triumvirtest: a worker has stopped:", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // Ids end up in SQL and in URLs.
@@ -58,9 +59,4 @@ func newUUID(version byte, millis int64) string {
 }
 
 // RandomID returns a UUID of version 4.
-func RandomID() string {
-	var random [16]byte
-	rand.Read(random[:])
-	random[6], random[8] = 0x40|random[6]&0x0f, 0x80|random[8]&0x3f
-	return fmt.Sprintf("%x-%x-%x-%x-%x", random[:4], random[4:6], random[6:8], random[8:10], random[10:])
-}
+func RandomID() string { return uuid.NewV4().String() }

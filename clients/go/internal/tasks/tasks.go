@@ -22,22 +22,13 @@ func Catch(err *error) {
 	}
 }
 
-// Spawn calls f in a goroutine for which the group waits.
-func Spawn(group *sync.WaitGroup, f func()) {
-	group.Add(1)
-	go func() {
-		defer group.Done()
-		f()
-	}()
-}
-
 // AtOnce calls f with each number below count, in parallel, and returns the results. The last call needs no goroutine.
 func AtOnce(count int, f func(int) error) []error {
 	results := make([]error, count)
 	var others sync.WaitGroup
 	for i := range count {
 		if i < count-1 {
-			Spawn(&others, func() { results[i] = f(i) })
+			others.Go(func() { results[i] = f(i) })
 		} else {
 			results[i] = f(i)
 		}

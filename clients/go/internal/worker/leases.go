@@ -10,7 +10,6 @@ import (
 
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/tasks"
 )
 
 const (
@@ -82,7 +81,7 @@ func (l *leases) renew(ctx context.Context, w *Worker, every time.Duration) {
 		case <-ticker.C:
 		}
 		for ids := range slices.Chunk(l.due(every*4/5), renewedMax) {
-			tasks.Spawn(&requests, func() { l.send(ctx, w, ids) })
+			requests.Go(func() { l.send(ctx, w, ids) })
 		}
 	}
 }

@@ -57,12 +57,12 @@ func (w *Worker) Work(ctx context.Context) error {
 	defer stop()
 	w.running, w.hung.most = running, hungPerSlot*w.Slots
 	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
-	tasks.Spawn(&w.background, func() { w.leases.renew(renewing, w, min(renewEvery, w.Lease/4)) })
+	w.background.Go(func() { w.leases.renew(renewing, w, min(renewEvery, w.Lease/4)) })
 
 	refusals := make([]error, w.Slots)
 	var slots sync.WaitGroup
 	for i := range refusals {
-		tasks.Spawn(&slots, func() {
+		slots.Go(func() {
 			defer stop()
 			refusals[i] = w.serve(context.WithoutCancel(running), i > 0)
 		})
@@ -77,7 +77,7 @@ func (w *Worker) Work(ctx context.Context) error {
 func (w *Worker) Running() context.Context { return w.running }
 
 // Go calls f in a goroutine for which Work waits. Its context ends when the worker is to stop.
-func (w *Worker) Go(f func(context.Context)) { tasks.Spawn(&w.background, func() { f(w.running) }) }
+func (w *Worker) Go(f func(context.Context)) { w.background.Go(func() { f(w.running) }) }
 
 // serve is one slot: it claims and runs one attempt after another. One slot is never lent, so that no other saga waits.
 func (w *Worker) serve(ctx context.Context, mayLend bool) error {
