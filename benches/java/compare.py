@@ -2,7 +2,7 @@
 
     python3 benches/java/compare.py --binary target/release/triumvir
 
-Needs Java 17, Maven, PostgreSQL and MariaDB. Each transaction inserts a row in one server, and
+Needs Java 25, Maven 3.10, PostgreSQL and MariaDB. Each transaction inserts a row in one server, and
 updates a row in another. Every log is fsynced. The tables go to stdout, and each single run to stderr.
 
 After the comparison, the only instance of an application is killed for good, and the cluster's

@@ -24,7 +24,7 @@
       <dependency>
         <groupId>org.infinispan</groupId>
         <artifactId>infinispan-bom</artifactId>
-        <version>16.0.15</version>
+        <version>16.3.3</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
@@ -69,13 +69,13 @@
     <dependency>
       <groupId>org.apache.derby</groupId>
       <artifactId>derbyclient</artifactId>
-      <version>10.16.1.1</version>
+      <version>10.17.1.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.apache.derby</groupId>
       <artifactId>derbytools</artifactId>
-      <version>10.16.1.1</version>
+      <version>10.17.1.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -87,7 +87,7 @@
     <dependency>
       <groupId>org.infinispan</groupId>
       <artifactId>infinispan-component-annotations</artifactId>
-      <version>16.0.15</version>
+      <version>16.3.3</version>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -16,9 +16,9 @@
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
     <maven.javadoc.skip>true</maven.javadoc.skip>
-    <classic.version>6.3.3</classic.version>
-    <artemis.version>2.57.0</artemis.version>
-    <derby.version>10.16.1.1</derby.version>
+    <classic.version>6.4.1</classic.version>
+    <artemis.version>2.58.0</artemis.version>
+    <derby.version>10.17.1.0</derby.version>
   </properties>
 
   <dependencies>
@@ -35,12 +35,12 @@
     <dependency>
       <groupId>org.mariadb.jdbc</groupId>
       <artifactId>mariadb-java-client</artifactId>
-      <version>3.5.11</version>
+      <version>4.0.0</version>
     </dependency>
     <dependency>
       <groupId>com.mysql</groupId>
       <artifactId>mysql-connector-j</artifactId>
-      <version>9.7.0</version>
+      <version>26.10.0</version>
     </dependency>
     <dependency>
       <groupId>org.apache.activemq</groupId>
@@ -56,7 +56,7 @@
     <dependency>
       <groupId>org.checkerframework</groupId>
       <artifactId>checker-qual</artifactId>
-      <version>3.55.1</version>
+      <version>4.5.0</version>
     </dependency>
     <!-- Tests do not inherit these: Spring Boot would start them in its own JVM. -->
     <dependency>
@@ -80,7 +80,7 @@
     <dependency>
       <groupId>com.h2database</groupId>
       <artifactId>h2</artifactId>
-      <version>2.5.252</version>
+      <version>2.6.260</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -104,7 +104,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -125,7 +125,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <id>class-path-of-the-servers</id>

@@ -17,7 +17,7 @@
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-core</artifactId>
-      <version>2.21.4</version>
+      <version>2.23.1</version>
     </dependency>
     <dependency>
       <groupId>jakarta.jms</groupId>
@@ -109,7 +109,7 @@
         <dependency>
           <groupId>org.jboss.logging</groupId>
           <artifactId>jboss-logging</artifactId>
-          <version>3.6.1.Final</version>
+          <version>3.6.3.Final</version>
           <scope>test</scope>
         </dependency>
         <dependency>
@@ -121,37 +121,37 @@
         <dependency>
           <groupId>org.infinispan</groupId>
           <artifactId>infinispan-core</artifactId>
-          <version>16.0.15</version>
+          <version>16.3.3</version>
           <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>org.infinispan</groupId>
           <artifactId>infinispan-component-annotations</artifactId>
-          <version>16.0.15</version>
+          <version>16.3.3</version>
           <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>org.hibernate.orm</groupId>
           <artifactId>hibernate-core</artifactId>
-          <version>7.4.15.Final</version>
+          <version>7.4.18.Final</version>
           <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>com.h2database</groupId>
           <artifactId>h2</artifactId>
-          <version>2.4.240</version>
+          <version>2.6.260</version>
           <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>org.apache.derby</groupId>
           <artifactId>derbyclient</artifactId>
-          <version>10.16.1.1</version>
+          <version>10.17.1.0</version>
           <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>org.apache.derby</groupId>
           <artifactId>derbytools</artifactId>
-          <version>10.16.1.1</version>
+          <version>10.17.1.0</version>
           <scope>test</scope>
         </dependency>
       </dependencies>

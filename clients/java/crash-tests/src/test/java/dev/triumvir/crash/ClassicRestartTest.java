@@ -71,8 +71,9 @@ class ClassicRestartTest {
         commitLocally(broker, send("b"));
         commit(broker, second);
         // Messages from the store can follow those from the cache, and so the end of the first drain.
-        return Stream.concat(broker.drain("out").stream(), broker.drain("out").stream())
-                .toList();
+        List<String> early = broker.drain("out");
+        List<String> late = broker.drain("out");
+        return Stream.concat(early.stream(), late.stream()).toList();
     }
 
     private static Work send(String text) {

@@ -7,9 +7,9 @@ import dev.triumvir.junit.LocalCluster;
 import jakarta.transaction.TransactionManager;
 import org.infinispan.Cache;
 import org.infinispan.configuration.cache.ConfigurationBuilder;
+import org.infinispan.configuration.cache.TransactionMode;
 import org.infinispan.configuration.global.GlobalConfigurationBuilder;
 import org.infinispan.manager.DefaultCacheManager;
-import org.infinispan.transaction.TransactionMode;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -101,11 +101,8 @@ class InfinispanTest {
     private static Cache<String, String> cache(String name, boolean xa) {
         var settings = new ConfigurationBuilder();
         settings.transaction()
-                .transactionMode(TransactionMode.TRANSACTIONAL)
-                .transactionManagerLookup(() -> context.getBean(TransactionManager.class))
-                .useSynchronization(!xa)
-                .recovery()
-                .enabled(xa);
+                .mode(xa ? TransactionMode.FULL_XA : TransactionMode.NON_XA)
+                .transactionManagerLookup(() -> context.getBean(TransactionManager.class));
         return caches.createCache(name, settings.build());
     }
 }

@@ -204,9 +204,10 @@ final class Shop implements AutoCloseable {
         } catch (AssertionError e) {
             var missing = new ArrayList<>(orders);
             missing.removeAll(committed().stream().map(Shop::orderOf).toList());
-            String state = "%s\nprepared: %s\nnot done: %s\ncluster: %s\nlogs: %s";
             String outside = Records.outside(servers.cluster());
-            throw new AssertionError(state.formatted(e.getMessage(), prepared(), missing, outside, directory), e);
+            String state = "%s\nprepared: %s\nnot done: %s\ncluster: %s\nlogs: %s"
+                    .formatted(e.getMessage(), prepared(), missing, outside, directory);
+            throw new AssertionError(state, e);
         }
     }
 

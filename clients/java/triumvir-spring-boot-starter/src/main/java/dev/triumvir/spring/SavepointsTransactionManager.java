@@ -83,6 +83,7 @@ class SavepointsTransactionManager extends TriumvirTransactionManager {
     }
 
     @Override
+    @SuppressWarnings("ReferenceEquality") // Spring passes the very object that began the test's transaction.
     protected void doCleanupAfterCompletion(Object transaction) {
         super.doCleanupAfterCompletion(transaction);
         resumeTest(transaction);

@@ -284,7 +284,7 @@ class MessagesTest {
         void nothingIsSentAfterTheTimeoutAndThePoolRecovers() throws Exception {
             assertThatThrownBy(() -> shop.transactions.withinOneSecond(() -> {
                         // On a starved machine, the timeout can come first.
-                        Throwable unused = catchThrowable(() -> jms.convertAndSend("late", "before"));
+                        Throwable _ = catchThrowable(() -> jms.convertAndSend("late", "before"));
                         Await.until("the timeout", () -> Narayana.manager().getStatus() == Status.STATUS_ROLLEDBACK);
                         assertThatThrownBy(() -> jms.convertAndSend("late", "after"))
                                 .isInstanceOf(JmsException.class);

@@ -261,7 +261,7 @@ class TransactionalTest {
     void theTimeoutFreesTheLocksWhileTheMethodStillRuns() throws SQLException {
         assertThatThrownBy(() -> shop.transactions.withinOneSecond(() -> {
                     // On a starved machine, the timeout can come first.
-                    Throwable unused = catchThrowable(() -> shop.place(number));
+                    Throwable _ = catchThrowable(() -> shop.place(number));
                     Await.until("the timeout", () -> Narayana.manager().getStatus() == Status.STATUS_ROLLEDBACK);
                     Await.until("the locks", () -> {
                         Servers.orders().execute("orders", "insert into orders values (" + number + ")");

@@ -75,7 +75,7 @@ final class LocalStep {
             return commit(() -> new Marker(false, encode(work.get())));
         } catch (Throwable e) {
             // The application's code may have set the flag, and a pool would then lend nothing.
-            var unused = Thread.interrupted();
+            var _ = Thread.interrupted();
             var failure = new AttemptFailure(e);
             if (run.transaction().filter(Transaction::isCommitted).isPresent()) {
                 Log.warn(run + " is committed, in spite of an exception", failure.error());

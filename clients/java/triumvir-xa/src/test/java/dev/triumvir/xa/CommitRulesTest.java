@@ -210,7 +210,9 @@ class CommitRulesTest extends Scenario {
         put("a", connect(triumvir, orders()), stock);
 
         assertThat(stock.sql().isClosed()).isEqualTo(kept);
-        assertThat(errors).hasSize(kept ? 1 : 0).allMatch(event -> event.getSource() == stock.xa());
+        assertThat(errors)
+                .hasSize(kept ? 1 : 0)
+                .allSatisfy(event -> assertThat(event.getSource()).isSameAs(stock.xa()));
         if (!kept) {
             // The pool would lend it again.
             assertThatThrownBy(() -> stock.execute(mariaDb().insert("b"))).hasMessageContaining("PREPARED");

@@ -41,7 +41,7 @@ final class Faults {
                         if (!method.getName().equals("recover") || beginsScan(arguments)) {
                             calls.add(method.getName());
                         }
-                        return hooks.getOrDefault(method.getName(), (call, unused) -> call.call())
+                        return hooks.getOrDefault(method.getName(), (call, _) -> call.call())
                                 .run(real, arguments);
                     }
                     Object result = real.call();

@@ -84,7 +84,7 @@ class GuardTest extends Scenario {
                         stock.put("before");
                     }
                     Connection reached = reach(orders.sql(), way);
-                    var unused = catchThrowable(() -> {
+                    var _ = catchThrowable(() -> {
                         switch (end) {
                             case "commit()" -> reached.commit();
                             case "rollback()" -> reached.rollback();
@@ -92,8 +92,8 @@ class GuardTest extends Scenario {
                             default -> run(reached, end);
                         }
                     });
-                    unused = catchThrowable(() -> orders.put("after"));
-                    unused = catchThrowable(() -> run(reached, orders().insert("unseen")));
+                    var _ = catchThrowable(() -> orders.put("after"));
+                    var _ = catchThrowable(() -> run(reached, orders().insert("unseen")));
                 });
 
                 assertThat(told.outcome()).as("%s through %s", end, way).isEqualTo(ROLLED_BACK);
@@ -131,7 +131,7 @@ class GuardTest extends Scenario {
             Told told = transact(() -> {
                 orders.put("before");
                 assertThatThrownBy(end::run).isInstanceOf(SQLException.class);
-                var unused = catchThrowable(() -> orders.put("after"));
+                var _ = catchThrowable(() -> orders.put("after"));
             });
             assertThat(told.outcome()).isEqualTo(ROLLED_BACK);
         }
@@ -149,9 +149,9 @@ class GuardTest extends Scenario {
         Told first = transact(() -> {
             orders.put("before");
             Connection own = reach(orders.sql(), "class");
-            var unused = catchThrowable(own::rollback);
+            var _ = catchThrowable(own::rollback);
             run(own, orders().insert("after a rollback"));
-            unused = catchThrowable(own::commit);
+            var _ = catchThrowable(own::commit);
         });
         Connection own = reach(orders.sql(), "class");
         Told second = transact(() -> {
@@ -233,7 +233,7 @@ class GuardTest extends Scenario {
         Triumvir triumvir = start(owner());
         Session orders = connect(triumvir, orders());
         Session stock = connect(triumvir, mariaDb());
-        var unused = reach(orders.sql(), "class");
+        var _ = reach(orders.sql(), "class");
 
         Told told = transact(() -> {
             orders.enlist();
@@ -283,7 +283,7 @@ class GuardTest extends Scenario {
             server.execute("stock", "kill " + row(stock.sql(), "select connection_id()").getLong(1));
             assertThatThrownBy(stock.sql().prepareStatement(mariaDb().insert("lost"))::execute)
                     .isInstanceOf(SQLException.class);
-            var unused = catchThrowable(() -> stock.put("retried"));
+            var _ = catchThrowable(() -> stock.put("retried"));
         });
 
         assertThat(told.outcome()).isEqualTo(ROLLED_BACK);

@@ -119,7 +119,7 @@ class HangingTest extends Scenario {
         front.setTransactionTimeout(TIMEOUT_SECONDS);
         front.start(outer, XAResource.TMNOFLAGS);
         // On a slow machine, the timeout can come even before this.
-        var unused = catchThrowable(() -> {
+        var _ = catchThrowable(() -> {
             orders.execute(orders().insert("a"));
             stock.xa().getXAResource().start(outer, XAResource.TMJOIN);
         });

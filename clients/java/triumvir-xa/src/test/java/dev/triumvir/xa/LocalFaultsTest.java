@@ -78,7 +78,7 @@ class LocalFaultsTest extends SagaScenario {
         if (isKilled) {
             victim.router.close();
         }
-        var unused = isCancelled ? saga.cancel("1") : saga.signal("1", "go", null);
+        var _ = isCancelled ? saga.cancel("1") : saga.signal("1", "go", null);
         Saga successor = rest.apply(victim.successor().local("take", pool.source, attempt -> take(pool, store)), pool)
                 .build();
         SagaWorkers workers = successor.work(SagaScenario::transactStep);

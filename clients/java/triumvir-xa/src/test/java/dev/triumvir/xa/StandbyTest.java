@@ -210,7 +210,7 @@ class StandbyTest extends SagaScenario {
                     return transact(() -> {
                         session.put(UUID.randomUUID().toString());
                         // With a known id, one branch needs two phases, too.
-                        var unused = owner.transactionId();
+                        var _ = owner.transactionId();
                     });
                 }))
                 .toList();

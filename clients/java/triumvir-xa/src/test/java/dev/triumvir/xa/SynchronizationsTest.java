@@ -29,9 +29,9 @@ import org.hibernate.boot.registry.StandardServiceRegistryBuilder;
 import org.hibernate.cfg.Configuration;
 import org.infinispan.Cache;
 import org.infinispan.configuration.cache.ConfigurationBuilder;
+import org.infinispan.configuration.cache.TransactionMode;
 import org.infinispan.manager.DefaultCacheManager;
 import org.infinispan.transaction.LockingMode;
-import org.infinispan.transaction.TransactionMode;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -94,9 +94,8 @@ class SynchronizationsTest extends Scenario {
     void infinispanDropsTheEntryAndItsLock() throws Exception {
         var settings = new ConfigurationBuilder();
         settings.transaction()
-                .transactionMode(TransactionMode.TRANSACTIONAL)
+                .mode(TransactionMode.NON_XA)
                 .lockingMode(LockingMode.PESSIMISTIC)
-                .useSynchronization(true)
                 .transactionManagerLookup(() -> MANAGER);
         Cache<String, String> cache = closing(new DefaultCacheManager()).createCache("orders", settings.build());
         Triumvir triumvir = inDoubt();

@@ -37,17 +37,6 @@ import org.junit.jupiter.api.io.TempDir;
 
 /** Tokens and certificates that change while an instance runs, with a real replica that trusts the test's issuer. */
 class TokensTest extends SagaScenario {
-    private static final String CONFIG =
-            """
-            [issuer.test]
-            url = "https://issuer.test"
-            audience = "triumvir"
-            keys_file = '%s'
-
-            [[issuer.test.rule]]
-            claims = { sub = "web" }
-            role = "client"
-            """;
     private static final int VALID = 3600;
     private static final int EXPIRED = -3600;
 
@@ -67,7 +56,18 @@ class TokensTest extends SagaScenario {
         Path keys = Files.writeString(
                 files.resolve("keys.json"),
                 "{\"keys\":[{\"kty\":\"RSA\",\"kid\":\"1\",\"e\":\"AQAB\",\"n\":\"" + modulus + "\"}]}");
-        Path config = Files.writeString(files.resolve("server.toml"), CONFIG.formatted(keys));
+        String settings =
+                """
+                [issuer.test]
+                url = "https://issuer.test"
+                audience = "triumvir"
+                keys_file = '%s'
+
+                [[issuer.test.rule]]
+                claims = { sub = "web" }
+                role = "client"
+                """.formatted(keys);
+        Path config = Files.writeString(files.resolve("server.toml"), settings);
         cluster = LocalCluster.builder().tls().flags("--config", config.toString()).build();
         cluster.start();
     }

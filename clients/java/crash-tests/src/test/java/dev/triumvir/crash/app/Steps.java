@@ -86,6 +86,7 @@ final class Steps {
     }
 
     /** Returns a proxy whose XA connections and sessions lead to observed resources. */
+    @SuppressWarnings("ReferenceEquality") // A proxy equals only itself.
     static <T> T observe(Class<T> type, Object target) {
         return type.cast(Proxy.newProxyInstance(
                 Steps.class.getClassLoader(), new Class<?>[] {type}, (self, method, arguments) -> {

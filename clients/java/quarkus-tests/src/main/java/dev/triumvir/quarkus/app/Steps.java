@@ -76,6 +76,7 @@ public final class Steps {
                                 && frame.getMethodName().equals("drain"));
     }
 
+    @SuppressWarnings("ReferenceEquality") // A proxy equals only itself.
     private static <T> T observe(Class<T> type, Object target) {
         var owner = new AtomicReference<Steps>();
         return type.cast(Proxy.newProxyInstance(

@@ -5,8 +5,9 @@ import dev.triumvir.quarkus.internal.Pools;
 import dev.triumvir.quarkus.internal.StartCheck;
 import dev.triumvir.quarkus.internal.TriumvirRecorder;
 import dev.triumvir.xa.Triumvir;
-import io.quarkus.agroal.deployment.AggregatedDataSourceBuildTimeConfigBuildItem;
+import io.quarkus.agroal.runtime.DataSourcesJdbcBuildTimeConfig;
 import io.quarkus.agroal.runtime.TransactionIntegration;
+import io.quarkus.agroal.spi.JdbcDataSourceBuildItem;
 import io.quarkus.arc.deployment.AdditionalBeanBuildItem;
 import io.quarkus.arc.deployment.SyntheticBeanBuildItem;
 import io.quarkus.bootstrap.classloading.QuarkusClassLoader;
@@ -46,12 +47,15 @@ public final class TriumvirProcessor {
     @Consume(NarayanaInitBuildItem.class)
     void start(
             TriumvirRecorder recorder,
-            List<AggregatedDataSourceBuildTimeConfigBuildItem> dataSources,
+            List<JdbcDataSourceBuildItem> dataSources,
+            DataSourcesJdbcBuildTimeConfig config,
             ShutdownContextBuildItem shutdown,
             BuildProducer<SyntheticBeanBuildItem> beans,
             BuildProducer<MetricsFactoryConsumerBuildItem> metrics) {
         Map<String, TransactionIntegration> modes = new HashMap<>();
-        dataSources.forEach(source -> modes.put(source.getName(), source.getJdbcConfig().transactions()));
+        for (JdbcDataSourceBuildItem source : dataSources) {
+            modes.put(source.getName(), config.dataSources().get(source.getName()).jdbc().transactions());
+        }
         RuntimeValue<Meters> meters = recorder.meters();
         RuntimeValue<Triumvir> triumvir = recorder.start(meters, shutdown);
         beans.produce(singleton(Triumvir.class, triumvir));

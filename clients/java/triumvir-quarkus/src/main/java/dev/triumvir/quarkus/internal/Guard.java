@@ -39,6 +39,7 @@ public final class Guard implements InvocationHandler {
     }
 
     @Override
+    @SuppressWarnings("ReferenceEquality") // A proxy equals only itself.
     public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
         if (method.getName().equals("equals")) {
             return self == arguments[0];

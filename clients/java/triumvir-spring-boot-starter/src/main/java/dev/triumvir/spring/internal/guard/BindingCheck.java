@@ -70,7 +70,7 @@ final class BindingCheck implements TransactionExecutionListener {
             bindings.set(new CheckedMap(bindings.get()));
         }
         TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-            /** For a unit that takes no guard. Its entity manager can be older than this, and its pool younger. */
+            // For a unit that takes no guard. Its entity manager can be older than this, and its pool younger.
             @Override
             public void beforeCommit(boolean readOnly) {
                 new HashMap<>(TransactionSynchronizationManager.getResourceMap()).forEach((key, holder) -> {

@@ -110,6 +110,7 @@ public final class EnlistmentCheck implements SmartInitializingSingleton {
     }
 
     /** An outsider that is a bean is named itself, so that nobody lists the beans that merely get it. */
+    @SuppressWarnings("ReferenceEquality") // An object that only equals the bean is not the bean.
     private List<Object> heldOutsiders(Object bean) {
         if (bean == null || sources.kindOf(bean).filter(kind -> kind.isWrapped(bean)).isPresent()) {
             return List.of();

@@ -59,6 +59,7 @@ public final class GuardProxies {
 
     public record Guarding(Object subject, InvocationHandler handler) implements InvocationHandler {
         @Override
+        @SuppressWarnings("ReferenceEquality") // A call of equals on the proxy would come back here.
         public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
             if (ReflectionUtils.isEqualsMethod(method) && self == arguments[0]) {
                 return true;

@@ -152,6 +152,7 @@ public final class JdbcGuard {
         }
 
         @Override
+        @SuppressWarnings("ReferenceEquality") // A driver's equals cannot tell whether the target is the connection.
         public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
             String name = method.getName();
             if (name.equals("isWrapperFor") || name.equals("unwrap")) {
@@ -183,13 +184,11 @@ public final class JdbcGuard {
         }
 
         private Object onConnection(Method method, Object[] arguments) throws Throwable {
-            switch (method.getName()) {
-                case "getAutoCommit" -> {
-                    return readOnly == null ? connection.getAutoCommit() : autoCommit;
-                }
+            return switch (method.getName()) {
+                case "getAutoCommit" -> readOnly == null ? connection.getAutoCommit() : autoCommit;
                 case "close" -> {
                     close();
-                    return null;
+                    yield null;
                 }
                 case "commit", "rollback", "setSavepoint", "releaseSavepoint", "setAutoCommit", "setReadOnly",
                         "setTransactionIsolation" -> {
@@ -199,15 +198,15 @@ public final class JdbcGuard {
                     if (wasExposed) {
                         expose();
                     }
-                    return result;
+                    yield result;
                 }
                 default -> {
                     if (!method.getDeclaringClass().getName().startsWith("java.")) {
                         expose();
                     }
-                    return Proxies.forward(connection, method, arguments);
+                    yield Proxies.forward(connection, method, arguments);
                 }
-            }
+            };
         }
 
         private Object onStatement(Method method, Object[] arguments, String sql) throws Throwable {

@@ -31,6 +31,7 @@ final class JmsGuard {
     }
 
     /** Guards a connection from {@code source}, or what comes from that. Any other object is returned as it is. */
+    @SuppressWarnings("ReferenceEquality") // Only the target itself is replaced by its proxy.
     static Object of(Object object, Object source) {
         if (!isPart(object) || object instanceof Guard.Mark || object instanceof JmsPool.Enlisted) {
             return object;

@@ -199,6 +199,7 @@ public final class Sources {
     }
 
     /** The outsiders of a bean. A source that is another bean counts as an outsider, and is not looked into. */
+    @SuppressWarnings("ReferenceEquality") // An object that only equals the bean is not the bean.
     List<Object> ownOutsiders(Object bean) {
         Object target = Holdings.target(bean);
         return outsiders(bean, it -> listed.contains(it) || (it != target && isBean(it)));

@@ -98,7 +98,7 @@ final class BrokerTimeout {
             try {
                 return await(result);
             } catch (TimeoutException | InterruptedException e) {
-                var unused = result.thenAccept(late -> ((Abortable) late).abort());
+                var _ = result.thenAccept(late -> ((Abortable) late).abort());
                 throw e;
             }
         } catch (ExecutionException e) {

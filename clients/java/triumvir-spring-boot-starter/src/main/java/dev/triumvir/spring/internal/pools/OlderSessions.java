@@ -22,6 +22,7 @@ final class OlderSessions {
     private final AtomicBoolean hasWarned = new AtomicBoolean();
 
     /** Watches a session that has not enlisted, or one of its producers and consumers. */
+    @SuppressWarnings("ReferenceEquality") // Only the target itself is replaced by its proxy.
     Object watchOlder(Object target) {
         return Proxies.like(target, (self, method, arguments) -> {
             if (WRITES.matcher(method.getName()).matches() && Narayana.isActive() && !hasWarned.getAndSet(true)) {

@@ -35,6 +35,7 @@ public final class FieldGuards implements HeldSources {
     }
 
     @Override
+    @SuppressWarnings("ReferenceEquality") // Two objects that are equal are still two objects to guard.
     public List<Object> install(Object bean, List<Object> outsiders) {
         Object root = Holdings.target(bean);
         IdentityHashMap<Object, Object> substitutes = new IdentityHashMap<>();
@@ -104,6 +105,7 @@ public final class FieldGuards implements HeldSources {
         return guards.computeIfAbsent(source, any -> guardOfClass(source, guarding(source)));
     }
 
+    @SuppressWarnings("ReferenceEquality") // Only the target itself is replaced by its proxy.
     private InvocationHandler guarding(Object source) {
         Sources.Kind kind = kind(source);
         return (self, method, arguments) -> {

@@ -63,6 +63,7 @@ final class HikariGuard {
     }
 
     /** Returns how many objects of this type the pool holds, or -1 if one of them remains without a guard. */
+    @SuppressWarnings("ReferenceEquality") // An object that only equals the source is not the source.
     private static int replace(DataSource source, Object pool, Class<?> type, UnaryOperator<Object> guard) {
         Predicate<Object> isSettings =
                 it -> it == source || it.getClass().getName().equals("com.zaxxer.hikari.HikariConfig");

@@ -20,6 +20,7 @@ import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
 /** Replaces objects wherever {@link Holdings} finds them. A holder that cannot change is replaced by a copy. */
+@SuppressWarnings("ReferenceEquality") // Objects are replaced by identity, whatever their equals says.
 final class Replacement {
     private static final Log LOG = LogFactory.getLog(Replacement.class);
 

@@ -146,7 +146,7 @@ final class HttpConnection {
     private void write(byte[] request, int timeoutMillis) throws IOException {
         var written = new CompletableFuture<Void>();
         if (request.length > BUFFERED_MAX) {
-            var unused = written.orTimeout(timeoutMillis, TimeUnit.MILLISECONDS).exceptionally(timeout -> {
+            var _ = written.orTimeout(timeoutMillis, TimeUnit.MILLISECONDS).exceptionally(timeout -> {
                 close();
                 return null;
             });

@@ -92,14 +92,13 @@ public record Json(Map<?, ?> fields) {
 
     /** The size of a value that was read, without the spaces and escapes that its writer may have added. */
     public static int leastBytes(Object value) {
-        if (value instanceof Map<?, ?> map) {
-            return leastBytes(map.keySet()) + leastBytes(map.values()) - 1;
-        } else if (value instanceof Collection<?> items) {
-            return 1 + items.stream().mapToInt(item -> leastBytes(item) + 1).sum();
-        } else if (value instanceof String text) {
-            return text.getBytes(UTF_8).length + 2;
-        }
-        return value instanceof BigDecimal decimal ? decimal.precision() : String.valueOf(value).length();
+        return switch (value) {
+            case Map<?, ?> map -> leastBytes(map.keySet()) + leastBytes(map.values()) - 1;
+            case Collection<?> items -> 1 + items.stream().mapToInt(item -> leastBytes(item) + 1).sum();
+            case String text -> text.getBytes(UTF_8).length + 2;
+            case BigDecimal decimal -> decimal.precision();
+            case null, default -> String.valueOf(value).length();
+        };
     }
 
     private static Object read(JsonParser parser) throws IOException {
@@ -139,23 +138,24 @@ public record Json(Map<?, ?> fields) {
     }
 
     private static void write(Object value, JsonGenerator out) throws IOException {
-        if (value instanceof Map<?, ?> map) {
-            out.writeStartObject();
-            for (var field : map.entrySet()) {
-                out.writeFieldName((String) field.getKey());
-                write(field.getValue(), out);
+        switch (value) {
+            case Map<?, ?> map -> {
+                out.writeStartObject();
+                for (var field : map.entrySet()) {
+                    out.writeFieldName((String) field.getKey());
+                    write(field.getValue(), out);
+                }
+                out.writeEndObject();
             }
-            out.writeEndObject();
-        } else if (value instanceof Collection<?> items) {
-            out.writeStartArray();
-            for (Object item : items) {
-                write(item, out);
+            case Collection<?> items -> {
+                out.writeStartArray();
+                for (Object item : items) {
+                    write(item, out);
+                }
+                out.writeEndArray();
             }
-            out.writeEndArray();
-        } else if (value instanceof BigDecimal decimal) {
-            out.writeNumber(decimal.toPlainString());
-        } else {
-            out.writeObject(value);
+            case BigDecimal decimal -> out.writeNumber(decimal.toPlainString());
+            case null, default -> out.writeObject(value);
         }
     }
 }

@@ -68,7 +68,7 @@ public final class Synchronizations {
     /** Throws {@link IllegalStateException} if these are the Xids of a Narayana that cannot be corrected. */
     public static void check(Class<? extends Xid> xid) {
         if (xid.getName().equals(XID)) {
-            var unused = INTERNALS.get(xid);
+            var _ = INTERNALS.get(xid);
         }
     }
 

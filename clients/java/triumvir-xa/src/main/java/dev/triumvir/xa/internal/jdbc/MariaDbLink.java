@@ -180,7 +180,7 @@ final class MariaDbLink extends SqlLink {
         abandoned.add(session);
         var closed = new CompletableFuture<Void>();
         if (client != null) {
-            var unused = closed.orTimeout(CLOSE_MILLIS, TimeUnit.MILLISECONDS).exceptionally(timeout -> {
+            var _ = closed.orTimeout(CLOSE_MILLIS, TimeUnit.MILLISECONDS).exceptionally(timeout -> {
                 try {
                     closeSocket(client.run());
                 } catch (ReflectiveOperationException | RuntimeException e) {

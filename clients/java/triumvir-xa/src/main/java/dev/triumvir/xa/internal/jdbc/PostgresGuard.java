@@ -21,8 +21,8 @@ import java.util.regex.Pattern;
  */
 final class PostgresGuard extends Guard implements PostgresTap.Watcher {
     private static final String CONNECTION = "org.postgresql.core.BaseConnection";
-    private static final String DECLARE = "DECLARE %s CURSOR WITH HOLD FOR"
-            + " SELECT ('COMMIT inside a distributed transaction, backend ' || pg_catalog.pg_backend_pid()::text)::int";
+    private static final String FAILS_AT_COMMIT =
+            "SELECT ('COMMIT inside a distributed transaction, backend ' || pg_catalog.pg_backend_pid()::text)::int";
     /** Tells the transactions of a session apart, whatever becomes of their savepoints. */
     private static final String BEGAN = "SELECT extract(epoch FROM pg_catalog.now())::text";
 
@@ -240,7 +240,7 @@ final class PostgresGuard extends Guard implements PostgresTap.Watcher {
         leaveAutoCommit();
         isWatching = false;
         try (Statement statement = driver.createStatement()) {
-            statement.execute(BEGAN + "; " + DECLARE.formatted(branch.cursor()));
+            statement.execute(BEGAN + "; DECLARE " + branch.cursor() + " CURSOR WITH HOLD FOR " + FAILS_AT_COMMIT);
             ResultSet row = statement.getResultSet();
             row.next();
             branch.began = row.getString(1);

@@ -66,6 +66,7 @@ public final class JmsWrappers {
     }
 
     /** Wraps a factory, a connection, a context, or a session of the connection {@code parent}. */
+    @SuppressWarnings("ReferenceEquality") // Only the target itself is replaced by its proxy.
     private Object wrapper(Object target, Object parent, Set<Member> ofParent) {
         Member member = target instanceof XASession session
                 ? member(session.getXAResource(), (AutoCloseable) parent)

@@ -77,7 +77,7 @@ final class Line {
             link = opened;
             connectedNanos = start;
         } catch (Exception e) {
-            var unused = opening.thenAccept(Link::destroy);
+            var _ = opening.thenAccept(Link::destroy);
             if (link == null) {
                 throw e;
             }

@@ -140,17 +140,17 @@ final class Recovery {
 
     /** Empty if it is not time for that, or the cluster does not answer: the scan takes place anyway. */
     private Map<String, Set<String>> askForOwed(boolean isUrgent) {
-        Map<String, Set<String>> owed = new HashMap<>();
         if ((!isUrgent && System.nanoTime() - owedDue < 0)
                 || instance.ids().trouble().isPresent()) {
-            return owed;
+            return Map.of();
         }
         try {
+            Map<String, Set<String>> owed = new HashMap<>();
             for (String name : coverage.names()) {
                 owed.put(name, new HashSet<>(timed(() -> cluster.owed(name))));
             }
             owedDue = System.nanoTime() + settings.owedInterval().toNanos();
-            return owed;
+            return Map.copyOf(owed);
         } catch (IOException e) {
             clusterFailed(e);
             return Map.of();

@@ -12,7 +12,7 @@ public final class Alarm {
     /** Runs the task after the delay, in a thread of its own. Cancel the result when the driver has returned. */
     public static Future<?> after(Duration delay, Runnable task) {
         var alarm = new CompletableFuture<Void>();
-        var unused = alarm.completeOnTimeout(null, delay.toNanos(), TimeUnit.NANOSECONDS)
+        var _ = alarm.completeOnTimeout(null, delay.toNanos(), TimeUnit.NANOSECONDS)
                 .thenRunAsync(task, work -> Worker.spawn("alarm", work));
         return alarm;
     }

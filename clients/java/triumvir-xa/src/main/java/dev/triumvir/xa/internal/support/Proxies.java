@@ -19,7 +19,7 @@ public final class Proxies {
                     .distinct()
                     .toArray(Class<?>[]::new);
             try {
-                var unused = create(type.getClassLoader(), "", (self, method, arguments) -> null, all);
+                var _ = create(type.getClassLoader(), "", (self, method, arguments) -> null, all);
                 return all;
             } catch (IllegalArgumentException e) {
                 // The driver's own interfaces disagree about a method, or its class loader does not see one.
@@ -61,6 +61,7 @@ public final class Proxies {
     }
 
     /** The same, for interfaces that only this class loader may see. */
+    @SuppressWarnings("ReferenceEquality") // A proxy equals only itself.
     public static Object create(ClassLoader loader, Object text, InvocationHandler handler, Class<?>... types) {
         return Proxy.newProxyInstance(loader, types, (self, method, arguments) -> {
             if (method.getDeclaringClass() != Object.class) {

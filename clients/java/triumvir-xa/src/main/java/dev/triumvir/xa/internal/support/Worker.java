@@ -70,7 +70,7 @@ public final class Worker {
         boolean wasInterrupted = false;
         while (latch.getCount() > 0 && deadline - System.nanoTime() > 0) {
             try {
-                var unused = latch.await(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+                var _ = latch.await(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
             } catch (InterruptedException e) {
                 wasInterrupted = true;
             }
