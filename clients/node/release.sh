@@ -33,5 +33,5 @@ commit_after() {
 
 commit_after npm install "$archive"
 # npm cannot install a subdirectory of a repository. The only build in this project is that of the package.
-commit_after npx --yes pnpm@10 add --store-dir "$work/store" --dangerously-allow-all-builds \
+commit_after npx --yes pnpm@12 add --store-dir "$work/store" --dangerously-allow-all-builds \
     "git+file://$work/repository#path:/clients/node"

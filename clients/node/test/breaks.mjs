@@ -9,7 +9,7 @@ const [earlier, today] = [resolve(process.argv[2]), resolve(".")];
 const entries = Object.entries(exportsOf(earlier)).filter(([, entry]) => entry.types);
 const files = entries.map(([name, { types }]) => [resolve(earlier, types), resolve(exportsOf(today)[name].types)]);
 
-const options = { strict: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.Node16, types: ["node"] };
+const options = { strict: true, target: ts.ScriptTarget.ES2025, module: ts.ModuleKind.NodeNext, types: ["node"] };
 const host = ts.createCompilerHost(options);
 const breaks = [];
 host.readFile = (file) => {

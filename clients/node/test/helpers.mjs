@@ -27,8 +27,7 @@ export function raise(error = new OutOfStock()) {
 
 /** A promise with the method `open`, which resolves it. */
 export function gate() {
-  let open;
-  const promise = new Promise((resolve) => (open = resolve));
+  const { promise, resolve: open } = Promise.withResolvers();
   return Object.assign(promise, { open });
 }
 

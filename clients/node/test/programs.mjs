@@ -35,7 +35,7 @@ if (!isMysql) {
     await query("orders", "create table if not exists placed_orders (number int primary key, item text)");
     await query("stock", `create table if not exists items (name text, in_stock int); insert into items values ('${item}', 1)`);
     const { default: typescript } = await import("typescript");
-    const compilerOptions = { target: "es2022", module: "es2022", experimentalDecorators: true, emitDecoratorMetadata: true };
+    const compilerOptions = { target: "es2025", module: "esnext", experimentalDecorators: true, emitDecoratorMetadata: true };
     setEnvironment(test, { PORT: "0" });
     const running = run(typescript.transpileModule(source, { compilerOptions }).outputText);
     test.after(() => running.child.kill("SIGKILL"));

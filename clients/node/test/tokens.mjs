@@ -134,6 +134,7 @@ describe("credentials that change", () => {
       await assert.rejects(commit(client()), named);
     }
     assert.throws(() => client({ tokenFile: "eyJsecret" }), /^TypeError: token file: it has the token itself/);
+    assert.throws(() => client({ tokenFile: "eyJsecret" }), (error) => !inspect(error).includes("eyJsecret"));
     writeFileSync(tokenFile, "secret");
     assert.throws(() => client({ tokenFile, replicas: "a:1, http://b:2" }), /http:\/\/b:2: .* clear text/);
     const local = await LocalCluster.start({ keys: "kv" });

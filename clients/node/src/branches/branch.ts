@@ -4,7 +4,7 @@ import type { Database } from "../cluster/cluster";
 import { outside } from "../common/context";
 import { NotPrepared, serverCode, shown } from "../common/errors";
 import type { Key } from "../common/receiving";
-import { briefly, deferred, ignore } from "../common/waiting";
+import { briefly, ignore } from "../common/waiting";
 import type { Session } from "./driver";
 import type { Fate } from "./fate";
 import { BranchGate } from "./gate";
@@ -59,7 +59,7 @@ export abstract class Branch {
   /** Only PostgreSQL has settings that end with a transaction. */
   readonly locals?: Locals;
   /** Settles the driver's `work`. */
-  private readonly held = deferred<void>();
+  private readonly held = Promise.withResolvers<void>();
   private readonly starving = new Starving(this);
   private hasAsked = false;
   private isReleased = false;
@@ -117,7 +117,7 @@ export abstract class Branch {
 
   /** Takes a connection. If the branch is abandoned meanwhile, that goes back at once. */
   async open(mustGiveWay?: (waited: number) => boolean): Promise<void> {
-    const opened = deferred<void>();
+    const opened = Promise.withResolvers<void>();
     const work = (session: Session) => {
       if (!this.isReleased) this.session = session;
       opened.resolve();

@@ -3,7 +3,7 @@
 import { setImmediate } from "node:timers/promises";
 import { finished } from "../common/checks";
 import { causes, serverCode, shown } from "../common/errors";
-import { briefly, deferred, ignore } from "../common/waiting";
+import { briefly, ignore } from "../common/waiting";
 import type { Branch } from "./branch";
 import type { Gate, StatementDetails } from "./driver";
 import type { Fate } from "./fate";
@@ -237,7 +237,7 @@ export class BranchGate implements Gate {
     this.hasSet ||= statements.some(maySet);
     this.pending.set(passage, undefined);
     const { ahead } = this;
-    const restored = passage.restore && deferred<void>();
+    const restored = passage.restore && Promise.withResolvers<void>();
     if (restored) this.ahead = restored.promise;
     try {
       if (ahead) await ahead;

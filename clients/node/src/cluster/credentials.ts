@@ -82,7 +82,7 @@ export class Credentials {
       this.#contents = contents;
       return context;
     } catch (error) {
-      throw new TypeError(`credentials: ${shown(error)}`);
+      throw new TypeError(`credentials: ${shown(error)}`, { cause: error });
     }
   }
 
@@ -94,10 +94,7 @@ export class Credentials {
       // `trim` also removes a BOM.
       if (statSync(file).size <= TOKEN_MAX) token = readFileSync(file, "utf8").trim();
     } catch (error) {
-      // Every JWT begins like this.
-      if (basename(file).startsWith("eyJ")) throw new TypeError("token file: it has the token itself, not a path");
-      const { code } = error as NodeJS.ErrnoException;
-      throw new TypeError(`token file: ${file} ${code === "ENOENT" ? "does not exist" : `cannot be read: ${code}`}`);
+      throw unreadable(file, error as NodeJS.ErrnoException);
     }
     if (token === "") throw new TypeError(`token file: ${file} is empty`);
     if (token && /^[!-~]+$/.test(token)) return token;
@@ -109,4 +106,11 @@ function directoryOf(given?: string): string | undefined {
   const { TRIUMVIR_CREDENTIALS: ours, CREDENTIALS: older } = process.env;
   // The application may have a variable of that name, with a secret.
   return given || ours || (older && existsSync(join(older, "ca.crt")) ? older : undefined);
+}
+
+function unreadable(tokenFile: string, cause: NodeJS.ErrnoException): TypeError {
+  // Every JWT begins like this. The cause is left out, because its message would put the token into a log.
+  if (basename(tokenFile).startsWith("eyJ")) return new TypeError("token file: it has the token itself, not a path");
+  const fault = cause.code === "ENOENT" ? "does not exist" : `cannot be read: ${cause.code}`;
+  return new TypeError(`token file: ${tokenFile} ${fault}`, { cause });
 }

@@ -9,13 +9,6 @@ export const CLEANUP = 5000;
 
 export function ignore(): void {}
 
-/** A promise, and the functions that settle it. */
-export function deferred<T>(): { promise: Promise<T>; resolve(value: T): void; reject(reason: unknown): void } {
-  let [resolve, reject]: [(value: T) => void, (reason: unknown) => void] = [ignore, ignore];
-  const promise = new Promise<T>((...both) => ([resolve, reject] = both));
-  return { promise, resolve, reject };
-}
-
 // Many transactions can share a signal, and Node.js warns of more than ten listeners.
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 

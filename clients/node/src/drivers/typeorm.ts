@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Library, Method, Native } from "../branches/driver";
 import type { BranchGate } from "../branches/gate";
 import { opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
-import { deferred, ignore } from "../common/waiting";
+import { ignore } from "../common/waiting";
 import { Level } from "./levels";
 import { mysql2 } from "./mysql2";
 import { watched, type Wire } from "./native";
@@ -45,7 +45,7 @@ export const typeorm: Library = {
         if (!source.subscribers.includes(subscriber)) source.subscribers.unshift(subscriber);
         const watch = watched(wire, connection, gate as BranchGate, connection.query.bind(connection));
         const [query, stream, release] = ["query", "stream", "release"].map((name) => runner[name].bind(runner));
-        const [hasAsked, outcome] = [deferred<void>(), deferred<void>()];
+        const [hasAsked, outcome] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
         outcome.promise.catch(ignore);
         // The runner's own transaction sends nothing. It only tells the subscribers.
         let own: { statement: RegExp; answer(): unknown } | undefined;

@@ -249,8 +249,7 @@ export class FakeSagas implements World {
   }
 
   private async change(signal?: AbortSignal): Promise<void> {
-    let wake!: () => void;
-    const woken = new Promise<void>((resolve) => (wake = resolve));
+    const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
     const [timer, forget] = [setTimeout(wake, POLL), onAbort(signal, wake)];
     this.waiting.add(wake);
     await woken;

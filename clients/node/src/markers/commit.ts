@@ -115,7 +115,9 @@ export class CommitMarker extends MarkerTable {
     } catch (error) {
       const found = await this.readDurable(signal);
       if (found === "aborted" || found === "committed") return found;
-      if (found !== undefined) throw new TypeError(`the driver has returned ${shown(found)} in place of text`);
+      if (found !== undefined) {
+        throw new TypeError(`the driver has returned ${shown(found)} in place of text`, { cause: error });
+      }
       if (has(error, NO_ID)) return "expired";
       throw error;
     }

@@ -8,7 +8,7 @@ import { type Attempt, LEVEL, type Next } from "../cluster/protocol";
 import { predatesLeases } from "../cluster/released";
 import { CONTROL, millis } from "../cluster/saga-data";
 import { type Answer, Malformed, Refused, shown } from "../common/errors";
-import { deferred, Seldom } from "../common/waiting";
+import { Seldom } from "../common/waiting";
 import type { Declaration } from "./plan";
 import type { WorkOptions } from "./worker";
 
@@ -131,7 +131,7 @@ export class Claimant {
       .then((answer) => this.receive(ticket, answer))
       .finally(() => this.asking.delete(asked));
     this.asking.add(asked);
-    const overdue = deferred<void>();
+    const overdue = Promise.withResolvers<void>();
     const timer = setTimeout(() => replicas.avoid(replica) && overdue.resolve(), CLAIM_WAIT + OVERDUE);
     await Promise.race([asked, overdue.promise]).finally(() => clearTimeout(timer));
   }

@@ -3,7 +3,7 @@
 import type { Cluster } from "../cluster/cluster";
 import type { Attempt } from "../cluster/protocol";
 import { document, parsed } from "../common/values";
-import { deferred, ignore } from "../common/waiting";
+import { ignore } from "../common/waiting";
 import { type Report, REPORTED, sharedNow } from "./keeper";
 
 const [REPORT_PATIENCE, REPORT_WAIT] = [1000, 5000];
@@ -19,7 +19,7 @@ export class Run {
   private readonly path: string;
   private readonly due: number;
   private readonly timer: NodeJS.Timeout;
-  private readonly ending = deferred<void>();
+  private readonly ending = Promise.withResolvers<void>();
   /** Resolves when it can go on to no further step. */
   readonly ended: Promise<void> = this.ending.promise;
 
