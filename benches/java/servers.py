@@ -98,6 +98,6 @@ class Instance:
         self.begin(threads, seconds)
         try:
             _, orders, took, median, p99 = self.results.get(timeout=seconds + PATIENCE).split()
-        except (queue.Empty, ValueError):
+        except queue.Empty, ValueError:
             raise RuntimeError(f"no result at {threads} threads: see {self.log}") from None
         return Run(int(orders), int(orders) / float(took), int(median) / 1e6, int(p99) / 1e6)

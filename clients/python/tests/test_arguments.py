@@ -86,7 +86,7 @@ class Account(Base):
     balance: Mapped[int]
     notes = mapped_column(JSON)
     parent = mapped_column(ForeignKey("accounts.id"))
-    children: Mapped[list["Account"]] = relationship()
+    children: Mapped[list[Account]] = relationship()
 
 
 @pytest.mark.parametrize("is_loaded", [True, False], ids=["detached", "lazy"])

@@ -6,7 +6,7 @@ import re
 import subprocess
 import uuid
 from contextlib import closing, nullcontext, suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 
@@ -147,7 +147,7 @@ def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended, autumn):
             await done(outbox.signal(at, 1, "paid", not_before=time))
             await done(outbox.signal_or_start(at, 1, "paid", not_before=time))
             await done(outbox.publish(at, MESSAGE))
-            await done(outbox.publish(at, MESSAGE, not_before=datetime.fromtimestamp(1_900_000_600, timezone.utc)))
+            await done(outbox.publish(at, MESSAGE, not_before=datetime.fromtimestamp(1_900_000_600, UTC)))
             if IS_MYSQL:
                 await stack.execute(stock, "set time_zone = default")
                 with pytest.raises(ValueError, match="at most 2038"):
@@ -169,7 +169,7 @@ def test_the_fake_leaves_a_row_until_its_time(stack, extended):
     async def relay():
         async with stack.alone("stock") as connection:
             outbox = outbox_on(stack, connection)
-            await done(outbox.publish("events", MESSAGE, not_before=datetime.now(timezone.utc) + timedelta(hours=1)))
+            await done(outbox.publish("events", MESSAGE, not_before=datetime.now(UTC) + timedelta(hours=1)))
             early = await done(fake.relay(outbox))
             fake.advance(timedelta(minutes=70))
             return early, await done(fake.relay(outbox))

@@ -92,7 +92,7 @@ async def test_timers_delay_a_step_and_end_a_wait(flow):
     results = soon.describe().results
     began, woke = (datetime.datetime.fromisoformat(results[step]) for step in "ab")
     assert results["answer"] == "late" and (woke - began).total_seconds() >= 0.2
-    assert abs(began - datetime.datetime.now(datetime.timezone.utc)) < DAY
+    assert abs(began - datetime.datetime.now(datetime.UTC)) < DAY
 
 
 @everywhere

@@ -2,7 +2,7 @@
 
 import json
 from dataclasses import dataclass, field
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum, Flag
 from typing import Any, NamedTuple, Optional, Union
@@ -42,7 +42,7 @@ def test_values_get_their_types_back():
         Right: Right.READ | Right.WRITE,
         dict[Rate, tuple[int, Decimal]]: {Rate.NONE: (1, Decimal("0.10"))},
         dict[UUID, dict[int, Any]]: {UUID(int=1): {2: [None]}},
-        tuple[datetime, ...]: (datetime.now(timezone.utc),) * 3,
+        tuple[datetime, ...]: (datetime.now(UTC),) * 3,
         list[Union[int, str]]: [1, "1"],
     }.items():
         assert through(kind, value) == value

@@ -3,7 +3,6 @@
 import asyncio
 import datetime
 import sqlite3
-import sys
 from contextlib import nullcontext
 
 import pytest
@@ -43,7 +42,6 @@ def test_the_fake_runs_steps_in_the_test_and_advances_the_time(triumvir_fake):
     assert database.execute("select n from t").fetchall() == [(1,)]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="asyncio.TaskGroup needs Python 3.11")
 def test_the_fake_runs_coroutines(triumvir_fake):
     order = AsyncTriumvir().saga("order")
 
@@ -125,7 +123,7 @@ def test_wrong_declarations_and_values_are_refused_at_once(triumvir_fake):
         "signal's id": lambda: order.handle(1).signal("add", id=""),
         "no transaction": lambda: order.handle(1).signal("add", transaction=client),
         "schedule's name": lambda: order.schedule("a b", "* * * * *"),
-        "are text": lambda: order.schedule("a", "* * * * *", zone=datetime.timezone.utc),
+        "are text": lambda: order.schedule("a", "* * * * *", zone=datetime.UTC),
         "up to 100 years": lambda: Later(40_000 * DAY),
         "the progress has": lambda: Later(1, progress="x" * 20_000),
     }.items():

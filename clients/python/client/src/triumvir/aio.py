@@ -23,7 +23,7 @@ from .transactions.state import NESTED, Isolation
 from .transactions.terms import Lock, Terms, named
 
 if TYPE_CHECKING:
-    from typing_extensions import Concatenate, ParamSpec
+    from typing import Concatenate, ParamSpec
 
     from .sagas.aio import AsyncSaga
 

@@ -348,5 +348,5 @@ def tell(error: BaseException, transaction: Branches, what: str) -> None:
     note = f"the outcome of transaction {transaction.id} is {outcome}: {what}"
     log.warning("%s", note)
     vars(error).update(triumvir_id=transaction.id, triumvir_outcome=outcome)
-    # `add_note`, also before Python 3.11.
+    # `add_note` fails if the error is a frozen dataclass.
     vars(error).setdefault("__notes__", []).append(note)

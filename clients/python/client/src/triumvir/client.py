@@ -22,7 +22,7 @@ from .transactions.state import NESTED, Isolation
 from .transactions.terms import Lock, Terms, named
 
 if TYPE_CHECKING:
-    from typing_extensions import Concatenate, ParamSpec
+    from typing import Concatenate, ParamSpec
 
     from .sagas.threads import Saga
 

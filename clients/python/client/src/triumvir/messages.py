@@ -23,7 +23,7 @@ def wrong_message(message: dict[str, Any]) -> str | None:
         return "`key` and the values in `headers` are text or bytes"
     try:
         base64.b64decode(message.get("base64") or "", validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return "`base64` is not valid"
     return None
 

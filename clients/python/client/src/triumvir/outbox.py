@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from .cluster.data import ENCODER, KEEP, Key, saga_name, signal_id, word, written
@@ -21,8 +21,8 @@ Message = Mapping[str, Any]
 INSERT = "INSERT INTO triumvir_outbox (at, part) VALUES ({}, {})"
 INSERT_LATER = "INSERT INTO triumvir_outbox (at, part, not_before) VALUES ({}, {}, %s)"
 # The range of a timestamp in MariaDB and MySQL. Outside it, FROM_UNIXTIME can return NULL, which means at once.
-FIRST = datetime(1970, 1, 1, 0, 0, 1, tzinfo=timezone.utc)
-LAST = datetime(2038, 1, 19, 3, 14, 7, tzinfo=timezone.utc)
+FIRST = datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC)
+LAST = datetime(2038, 1, 19, 3, 14, 7, tzinfo=UTC)
 # MariaDB and MySQL convert a time to the zone of the session and back. In the hour that occurs twice, that can
 # make it early. This expression then adds the difference, so that the row is late instead.
 NEVER_EARLY = (
@@ -215,7 +215,7 @@ def checked_time(time: datetime | None) -> datetime | None:
         raise TypeError(f"`not_before` is a datetime, and not {time!r:.80}")
     if time.utcoffset() is None:
         raise Malformed("`not_before` needs a time zone, as in `datetime.now(timezone.utc)`")
-    return max(time, FIRST).astimezone(timezone.utc)
+    return max(time, FIRST).astimezone(UTC)
 
 
 def time_in_sql(vendor: str, time: datetime) -> tuple[str, object]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 import re
 import uuid
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
-Once = tuple[str, Union[str, bytes, int, uuid.UUID]]
+Once = tuple[str, str | bytes | int | uuid.UUID]
 """The name of a consumer, and the id of a message."""
 
 # Other bytes are stored as `~` and two digits. So no encoding, collation or quoting rule can make two ids equal.

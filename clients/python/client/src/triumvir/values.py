@@ -21,7 +21,7 @@ def document(participant: str, part: Mapping[str, Any]) -> str:
     fields = {"at": participant, **part}
     try:
         return json.dumps(fields, allow_nan=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         pass
     if isinstance(fields.get("sql"), (list, tuple)):
         fields["sql"] = [with_bytes(statement) for statement in fields["sql"]]
@@ -46,7 +46,7 @@ def write(value: Any, field: str, participant: str) -> str:
         value = value.isoformat()
     try:
         return json.dumps(value, allow_nan=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         advice = "decode it, or encode it as text" if isinstance(value, BYTES) else "convert it to text or a number"
         raise TypeError(f"{participant}: `{field}` cannot hold {value!r:.60} exactly: {advice}") from None
 

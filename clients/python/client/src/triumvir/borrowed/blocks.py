@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
-from typing import Any, Optional, TypeVar
+from typing import Any, TypeVar
 
 from ..sql.inbox import take_message
 from ..steps import run, run_async
@@ -13,7 +13,7 @@ from .mysql import Mysql
 from .postgres import Postgres, Psycopg, Psycopg2
 
 C = TypeVar("C")
-Known = Callable[[Any], Optional[type[Branch]]]
+Known = Callable[[Any], type[Branch] | None]
 
 # By an attribute and not by class, so that the proxies of pools and tracers are recognised.
 DRIVERS: dict[str, type[Branch]] = {"pgconn": Psycopg, "get_transaction_status": Psycopg2, "get_server_info": Mysql}

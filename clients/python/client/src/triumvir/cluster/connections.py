@@ -179,7 +179,7 @@ def is_not_applied(answer: Answer) -> bool:
     """Only a replica says so. A gateway may have forwarded the request that it refuses."""
     try:
         return bool(json.loads(answer.body)["applied"] == "not-applied")
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return False
 
 

@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import types
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
 from inspect import signature
-from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints, overload
+from typing import Any, Literal, TypeAliasType, TypeVar, Union, get_args, get_origin, get_type_hints, overload
 from uuid import UUID
 
 T = TypeVar("T")
 
 DEPTH_MAX = 32
 SCALARS = (str, int, float, bool, type(None))
-# Python 3.9 lacks the second one.
-UNIONS = (Union, getattr(types, "UnionType", Union))
 
 encoders: dict[type, Callable[[Any], object]] = {}
 decoders: dict[type, Callable[[Any], object]] = {}
@@ -109,11 +106,13 @@ def from_json(kind: Any, value: Any) -> Any:
     origin, arguments = get_origin(kind) or kind, get_args(kind)
     if origin in decoders:
         return decoders[origin](value)
+    if isinstance(kind, TypeAliasType):
+        return from_json(kind.__value__, value)
     if hasattr(kind, "__supertype__"):
         return from_json(kind.__supertype__, value)
     if origin in (Any, object, Literal, *SCALARS):
         return value
-    if origin in UNIONS:
+    if origin is Union:
         if (value is None and type(None) in arguments) or all(one in SCALARS for one in arguments):
             return value
         if len(others := [one for one in arguments if one is not type(None)]) == 1:

@@ -9,14 +9,14 @@ import re
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from ..errors import Malformed
 from .conversions import plain
 
 Document = dict[str, Any]
-Key = Union[str, int, uuid.UUID]
-Duration = Union[datetime.timedelta, float]
+Key = str | int | uuid.UUID
+Duration = datetime.timedelta | float
 """A number is seconds."""
 
 # These are feature levels of a cluster. The first one has sagas.
@@ -37,7 +37,7 @@ CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 KEY_MAX = 200
 DATA_MAX = 16 * 1024
 TIME_MAX = datetime.timedelta(days=36500)
-EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 MILLISECOND = datetime.timedelta(milliseconds=1)
 # The default of a value that need not be given, because `None` is a value.
 KEEP: Any = object()

@@ -25,7 +25,7 @@ from .settings import client, is_always_prompt, participants
 from .testcase import in_test_case, is_forbidden, received_in_test_case
 
 if TYPE_CHECKING:
-    from typing_extensions import ParamSpec
+    from typing import ParamSpec
 
     P = ParamSpec("P")
 

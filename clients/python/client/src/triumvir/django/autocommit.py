@@ -6,7 +6,7 @@ import logging
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any, Optional
+from typing import Any
 
 from django.conf import settings
 from django.db import connections
@@ -23,7 +23,7 @@ from .settings import participants
 log = logging.getLogger("triumvir")
 
 # It says why a write on this connection of Django is not part of the step, if it is not.
-Fault = Callable[[Any], Optional[str]]
+Fault = Callable[[Any], str | None]
 # The steps that have had their warning.
 warned: set[str] = set()
 

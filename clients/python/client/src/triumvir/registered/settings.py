@@ -48,7 +48,7 @@ def argument(token: str, before: str, values: Any) -> object:
     place = int(token[1:]) - 1 if token[0] == "$" else token[2:-2] or before.replace("%%", "").count("%s")
     try:
         return values[place]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return None
 
 

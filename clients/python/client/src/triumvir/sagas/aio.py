@@ -214,7 +214,7 @@ class AsyncSaga(BaseSaga[AsyncTriumvir]):
                         await work()
                 finally:
                     worker.finish(slot, attempt)
-        except (KeyboardInterrupt, GeneratorExit):
+        except KeyboardInterrupt, GeneratorExit:
             raise
         except BaseException as error:
             attempt.log(error)

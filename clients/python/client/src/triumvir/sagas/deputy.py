@@ -42,7 +42,7 @@ def is_possible() -> bool:
     try:
         # No process has this id, so the deputy ends at once.
         return subprocess.run(command(-1), stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return False
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 import json
+from annotationlib import Format
 from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, overload
@@ -14,7 +15,7 @@ from ..errors import Malformed
 from ..transactions.decorating import check_function
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -188,7 +189,8 @@ class Plan:
     def _check_function(self, name: str, function: Callable[..., Any], *, is_local: bool) -> None:
         check_function(function, is_async=self.is_async)
         try:
-            inspect.signature(function, follow_wrapped=False).bind(*[None] * (1 + is_local))
+            signature = inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
+            signature.bind(*[None] * (1 + is_local))
         except TypeError:
             wanted = "two arguments, the step and the database" if is_local else "one argument, the step or the call"
             raise TypeError(f"{name}: the function must take {wanted}") from None

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from datetime import datetime
 from pathlib import Path
-from typing import Any, ClassVar, Union
+from typing import Any, ClassVar
 from unittest import mock
 
 from ..cluster.connections import Connections, NoAnswer, Request
@@ -30,7 +30,7 @@ POLL = 0.002
 # The server moves the clock for as long as the steps make progress, so only it can tell when to give up.
 CLOCK_TIMEOUT = 7 * 86_400.0
 
-Kind = Union[str, Saga, AsyncSaga]
+Kind = str | Saga | AsyncSaga
 
 
 class TestServer:

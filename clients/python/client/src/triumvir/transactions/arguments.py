@@ -153,7 +153,7 @@ def note_file(file: Any) -> Restore:
         if file.closed or not file.readable():
             return lambda: True
         position, size = file.tell(), measure()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return lambda: False
     return restore
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -71,8 +72,8 @@ class Work:
 
 
 def signature(function: Callable[..., Any]) -> inspect.Signature | None:
-    # Annotations that are text could not be resolved from the wrapper's module. Python 3.9 lacks the option.
-    choices: list[dict[str, Any]] = [{"eval_str": True}, {}]
+    # Annotations that are text could not be resolved from the wrapper's module. Others may name what is undefined.
+    choices: list[dict[str, Any]] = [{"eval_str": True}, {"annotation_format": Format.FORWARDREF}]
     for options in choices:
         with suppress(Exception):
             return inspect.signature(function, **options)

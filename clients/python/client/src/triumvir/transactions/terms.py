@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Union
 
 from ..errors import NotPrepared
 from ..ids import checked_id, checked_name
@@ -12,7 +11,7 @@ from . import marks
 from .branches import Branches
 from .state import Fate, Running
 
-Lock = Union[str, Sequence[str]]
+Lock = str | Sequence[str]
 """One or several statements."""
 # The cluster aborts work of this name if no commit request has come two seconds later.
 PROMPT = "commit-follows"

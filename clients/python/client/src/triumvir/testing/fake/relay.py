@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from datetime import datetime, timezone
-from typing import Any, Optional
+from datetime import UTC, datetime
+from typing import Any
 from unittest.mock import NonCallableMock
 
 from ...cluster.data import ENCODER, Signal, signal_id
@@ -14,7 +14,7 @@ from ...steps import Steps
 from .sagas import Sagas
 
 Row = tuple[str, dict[str, Any]]
-Insert = Callable[[BaseOutbox, str, str, Optional[datetime]], Steps[None]]
+Insert = Callable[[BaseOutbox, str, str, datetime | None], Steps[None]]
 
 # If the table has no column `not_before`, the inner query finds that of `absent`. An error would end the transaction.
 DUE = """SELECT id, at, part FROM triumvir_outbox one, (SELECT %s AS not_before) absent
@@ -38,7 +38,7 @@ class Relay:
         return insert
 
     def deliver(self, connection: Any) -> Steps[list[Row]]:
-        delivered, now = [], datetime.fromtimestamp(self._sagas.present() / 1000, timezone.utc)
+        delivered, now = [], datetime.fromtimestamp(self._sagas.present() / 1000, UTC)
         if isinstance(connection, NonCallableMock):
             for at, part, not_before in self._mocked.pop(connection, []):
                 if not_before and not_before > now:

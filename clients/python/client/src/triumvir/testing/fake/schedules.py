@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from datetime import timezone, tzinfo
+from datetime import UTC, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from ...cluster.data import ENCODER, EPOCH, MILLISECOND, Document
@@ -17,7 +17,7 @@ class Schedules:
     def put(self, name: str, cron: str, zone: str, input: str) -> None:
         try:
             zone_of(zone)
-        except (ZoneInfoNotFoundError, ValueError, OSError):
+        except ZoneInfoNotFoundError, ValueError, OSError:
             refuse(name, f"the zone {zone!r:.80} is not in this machine's IANA database", MALFORMED)
         self._all[name] = {"name": name, "cron": cron, "zone": zone, "input": json.loads(input)}
 
@@ -37,4 +37,4 @@ class Schedules:
 
 def zone_of(name: str) -> tzinfo:
     """Not every machine has the database of zones."""
-    return timezone.utc if name == "UTC" else ZoneInfo(name)
+    return UTC if name == "UTC" else ZoneInfo(name)

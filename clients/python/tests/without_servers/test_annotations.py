@@ -1,0 +1,45 @@
+"""Annotations that Python evaluates only on demand, so that they may name what is undefined at run time."""
+
+import inspect
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import TYPE_CHECKING
+
+from triumvir import Triumvir, from_json
+
+if TYPE_CHECKING:
+    from triumvir import Step, Transaction
+
+
+def test_a_method_gets_its_instance_before_the_transaction(triumvir_fake):
+    class Shop:
+        @Triumvir().transaction
+        def place(self, transaction: Transaction, count: int):
+            return self, count
+
+    shop = Shop()
+    assert shop.place(2) == (shop, 2)
+    assert list(inspect.signature(shop.place).parameters) == ["count"]
+
+
+def test_a_step_runs(triumvir_fake):
+    order = Triumvir().saga("order")
+
+    @order.step
+    def reserve(step: Step):
+        pass
+
+    saga = order.start(1)
+    triumvir_fake.work(order)
+    assert saga.wait(0) == "done"
+
+
+def test_a_value_gets_the_type_of_an_alias():
+    type Price = Decimal | None
+
+    @dataclass
+    class Line:
+        price: Price
+        earlier: list[Price]
+
+    assert from_json(Line, {"price": "0.10", "earlier": ["1", None]}) == Line(Decimal("0.10"), [Decimal(1), None])
