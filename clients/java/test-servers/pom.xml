@@ -35,7 +35,8 @@
     <dependency>
       <groupId>org.mariadb.jdbc</groupId>
       <artifactId>mariadb-java-client</artifactId>
-      <version>4.0.0</version>
+      <!-- That of Spring Boot and Quarkus. Version 4 demands TLS unless each URL has sslMode=disable. -->
+      <version>3.5.11</version>
     </dependency>
     <dependency>
       <groupId>com.mysql</groupId>
