@@ -119,7 +119,8 @@ export const knexPool: Pool = {
   guard(client, lender, wire) {
     const [acquire, release] = [client.acquireConnection.bind(client), client.releaseConnection.bind(client)];
     const usual = (callback: Method) => acquire().then((connection: unknown) => callback(null, connection), callback);
-    client.acquireConnection = promisify((callback: Method) => route(lender, wire, usual, callback));
+    // Node.js warns at each call if the function for `promisify` returns a promise.
+    client.acquireConnection = promisify((callback: Method) => void route(lender, wire, usual, callback));
     client.releaseConnection = async (connection: Native) => connection[IS_HANDLE] || release(connection);
   },
 };
