@@ -153,7 +153,7 @@ fn https(own: &Path, leader: &str, token: Option<String>) -> anyhow::Result<Way>
         )?,
     };
     let client = reqwest::Client::builder()
-        .use_preconfigured_tls(tls)
+        .tls_backend_preconfigured(tls)
         .no_proxy()
         .build()?;
     Ok(Way::Https(client, leader.to_owned(), token))

@@ -97,7 +97,7 @@ async fn set_back(system: &mut System) -> anyhow::Result<()> {
 }
 
 async fn post(url: &str, body: &Value) -> anyhow::Result<Value> {
-    let request = reqwest::Client::new().post(url);
+    let request = triumvir_tests::http::client().post(url);
     let request = request.header("content-type", "application/json");
     let text = request.body(body.to_string()).send().await?.text().await?;
     serde_json::from_str(&text).with_context(|| text.clone())

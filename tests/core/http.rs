@@ -24,7 +24,8 @@ async fn post(
     body: &Value,
 ) -> anyhow::Result<Answer> {
     let address = system.cluster.slot(process)?.http_address();
-    let request = reqwest::Client::new().post(format!("http://{address}/v1/transactions{path}"));
+    let request =
+        triumvir_tests::http::client().post(format!("http://{address}/v1/transactions{path}"));
     let request = request.header("content-type", "application/json");
     let answer = request.body(body.to_string()).send().await?;
     let status = answer.status();
@@ -37,7 +38,10 @@ async fn post(
 
 async fn get(system: &System, path: &str) -> anyhow::Result<Answer> {
     let address = system.cluster.slot(&FIRST)?.http_address();
-    let answer = reqwest::get(format!("http://{address}/v1/transactions{path}")).await?;
+    let answer = triumvir_tests::http::client()
+        .get(format!("http://{address}/v1/transactions{path}"))
+        .send()
+        .await?;
     Ok((
         answer.status(),
         serde_json::from_str(&answer.text().await?)?,
@@ -114,7 +118,7 @@ async fn a_request_for_another_host_is_refused() -> anyhow::Result<()> {
         ("a{b}.example.com".to_owned(), 421),
         ("pages.example.com@localhost".to_owned(), 421),
     ] {
-        let list = reqwest::Client::new().get(format!("http://{address}/v1/transactions"));
+        let list = triumvir_tests::http::client().get(format!("http://{address}/v1/transactions"));
         let answer = list.header("host", &host).send().await?;
         ensure!(answer.status().as_u16() == status, "{host}: {answer:?}");
     }

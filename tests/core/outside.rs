@@ -25,7 +25,7 @@ impl Application {
         path: &str,
         body: &Value,
     ) -> anyhow::Result<(u16, Value)> {
-        let request = reqwest::Client::new().request(method, format!("{}/{path}", self.0));
+        let request = triumvir_tests::http::client().request(method, format!("{}/{path}", self.0));
         let request = request.header("content-type", "application/json");
         let answer = request.body(body.to_string()).send().await?;
         let status = answer.status().as_u16();

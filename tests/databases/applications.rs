@@ -16,7 +16,8 @@ fn setup() -> Setup {
 
 async fn post(system: &System, path: &str, body: &Value) -> anyhow::Result<Value> {
     let address = system.cluster.slot(&FIRST)?.http_address();
-    let request = reqwest::Client::new().post(format!("http://{address}/v1/transactions{path}"));
+    let request =
+        triumvir_tests::http::client().post(format!("http://{address}/v1/transactions{path}"));
     let request = request.header("content-type", "application/json");
     let answer = request.body(body.to_string()).send().await?;
     Ok(serde_json::from_str(&answer.text().await?)?)

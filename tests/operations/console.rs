@@ -56,7 +56,9 @@ impl Browser {
         let mut serving = JoinSet::new();
         serving.spawn(console.serve());
         Ok(Self {
-            client: Client::builder().redirect(Policy::none()).build()?,
+            client: triumvir_tests::http::builder()
+                .redirect(Policy::none())
+                .build()?,
             url,
             _console: serving,
         })

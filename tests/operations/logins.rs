@@ -166,7 +166,7 @@ fn https(authorities: &[&Path], certificate: Option<&Path>) -> anyhow::Result<re
         None => tls.with_no_client_auth(),
     };
     let client = reqwest::Client::builder()
-        .use_preconfigured_tls(tls)
+        .tls_backend_preconfigured(tls)
         .no_proxy();
     Ok(client.redirect(Policy::none()).timeout(DEADLINE).build()?)
 }

@@ -73,7 +73,7 @@ pub(super) async fn record_abort(system: &System) -> anyhow::Result<()> {
     let parts = json!([{"at": PARTICIPANTS[0], "operations": [take]}]);
     let replica = system.cluster.slot(&FIRST)?.http_address();
     let url = format!("http://{replica}/v1/transactions/{ABORTED}/commit");
-    let request = reqwest::Client::new()
+    let request = triumvir_tests::http::client()
         .post(url)
         .header("content-type", "application/json")
         .body(json!({"outside": ["refused@shop"], "parts": parts}).to_string());

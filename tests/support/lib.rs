@@ -7,6 +7,7 @@
 //! for conditions, not for time. The deadline of a wait only ends a test that hangs.
 
 mod form;
+pub mod http;
 mod load;
 mod members;
 mod order;

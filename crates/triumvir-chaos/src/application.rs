@@ -58,7 +58,7 @@ impl Work {
 
     fn request(&self, client: &Client) -> Transaction {
         let votes = CarriedVotes::new(self.offers().map(|(_, offer)| offer), true);
-        let votes = Some(votes).filter(|_| !self.voters.is_empty());
+        let votes = (!self.voters.is_empty()).then_some(votes);
         let request = client
             .transaction()
             .id(self.txn)

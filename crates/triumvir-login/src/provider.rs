@@ -68,7 +68,7 @@ impl Provider {
             ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let tls = tls.map_err(|error| error.to_string())?;
         let client = Client::builder()
-            .use_preconfigured_tls(tls.with_root_certificates(roots).with_no_client_auth())
+            .tls_backend_preconfigured(tls.with_root_certificates(roots).with_no_client_auth())
             .https_only(true)
             .redirect(Policy::none())
             .user_agent(concat!("triumvir/", env!("CARGO_PKG_VERSION")))

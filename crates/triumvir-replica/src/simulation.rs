@@ -12,7 +12,6 @@ use crate::{Config, Listeners, Logins, ReplicaError, Shutdown};
 
 /// Like [`run`], with a database that is open already, for simulations.
 #[doc(hidden)]
-#[must_use]
 pub fn run_in_simulation(
     config: Config,
     database: Database,
@@ -38,7 +37,6 @@ pub fn run_in_simulation(
 
 /// Runs the only replica of a test server. It keeps everything in memory, and callers can move the clock of its sagas.
 #[doc(hidden)]
-#[must_use]
 pub fn run_in_memory(
     config: Config,
     listeners: Listeners,

@@ -96,7 +96,7 @@ impl Endpoint {
             return Err(StartError::TwoLogins);
         }
         let http = http
-            .use_preconfigured_tls(tls::for_http(url.scheme() == "https")?)
+            .tls_backend_preconfigured(tls::for_http(url.scheme() == "https")?)
             .user_agent(USER_AGENT)
             .redirect(Policy::none())
             .connect_timeout(call_timeout * 2 / 3);

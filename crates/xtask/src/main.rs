@@ -17,6 +17,7 @@ mod interfaces;
 mod jars;
 mod java;
 mod lanes;
+mod languages;
 mod model;
 mod node;
 mod process;

@@ -27,7 +27,7 @@ pub(crate) fn build() -> anyhow::Result<()> {
             "--no-audit",
             "--no-fund",
         ])
-        .context("this needs npm, and Node.js 20.19 or later")?;
+        .context("this needs npm, and Node.js 26 or later")?;
         fs::write(installed, wanted)?;
     }
     npm(&["run", "--silent", "build"])?;

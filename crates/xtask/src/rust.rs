@@ -11,7 +11,7 @@ pub(crate) fn check() -> anyhow::Result<()> {
         cargo
             .args(line.split(' '))
             .current_dir(root().join("clients/rust"));
-        process::run(&mut cargo).context("the lints of clients/rust, which need Rust 1.94")?;
+        process::run(&mut cargo).context("the lints of clients/rust")?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! Installs the tools that the tests need in addition to Rust: the servers of databases and message brokers,
-//! promtool, kubectl, a browser, and the languages of the examples with their packages. If a tool cannot be installed, the
+//! promtool, kubectl, a browser, and the libraries of the examples. If a tool cannot be installed, the
 //! error names it.
 
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, bail, ensure};
 
 use crate::jars;
+use crate::languages::{GO, JAVA, Language, MAVEN, NODE, PYTHON};
 use crate::process::{self, root};
 
 /// The Python packages and their versions.
@@ -22,17 +23,12 @@ const FOR_BUILD: [(&str, &str); 4] = [
 ];
 
 /// The same for the gate. The packages of MariaDB contain no service of the machine.
-const FOR_GATE: [(&str, &str); 11] = [
+const FOR_GATE: [(&str, &str); 6] = [
     ("mariadb-install-db", "mariadb-server-core"),
     ("mariadb", "mariadb-client-core"),
     ("mariadb-dump", "mariadb-client"),
     ("nats-server", "nats-server"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
-    ("node", "nodejs"),
-    ("npm", "npm"),
-    ("javac", "default-jdk-headless"),
-    ("mvn", "maven"),
-    ("go", "golang-go"),
     PROTOC,
 ];
 
@@ -82,6 +78,9 @@ pub(crate) fn prepare_build() -> anyhow::Result<()> {
 
 /// Installs what the gate lacks, and compiles the packages for Go and Node.js.
 pub(crate) fn prepare_gate() -> anyhow::Result<()> {
+    [GO, NODE, JAVA, MAVEN]
+        .iter()
+        .try_for_each(Language::require)?;
     prepare_build()?;
     postgres()?;
     require(&FOR_GATE)?;
@@ -202,6 +201,7 @@ pub(crate) fn python_in(name: &str, wanted: &[&str]) -> anyhow::Result<PathBuf> 
     {
         return Ok(programs);
     }
+    PYTHON.require()?;
     if !make_environment(&folder) {
         install(&["python3-venv"])?;
         ensure!(make_environment(&folder), "python3 -m venv fails");

@@ -15,7 +15,7 @@ async fn call(
 ) -> anyhow::Result<(u16, Value)> {
     let address = system.cluster.slot(at)?.http_address();
     let mut request =
-        reqwest::Client::new().request(method, format!("http://{address}/v1/holds{path}"));
+        triumvir_tests::http::client().request(method, format!("http://{address}/v1/holds{path}"));
     if let Some(body) = body {
         let json = ("content-type", "application/json");
         request = request.header(json.0, json.1).body(body.to_string());

@@ -31,7 +31,7 @@ impl Reader {
     ) -> anyhow::Result<Self> {
         let address = system.cluster.slot(replica)?.http_address();
         let url = format!("http://{address}/v1/transactions/watch");
-        let mut request = reqwest::Client::new().get(url);
+        let mut request = triumvir_tests::http::client().get(url);
         if let Some(last) = &last {
             request = request.header("Last-Event-ID", last);
         }

@@ -9,7 +9,8 @@ use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, gid};
 /// Sends a request to the HTTP interface. Returns the status and the body.
 async fn post(shop: &Shop, path: &str, body: &Value) -> anyhow::Result<(u16, Value)> {
     let address = shop.system.cluster.slot(&FIRST)?.http_address();
-    let request = reqwest::Client::new().post(format!("http://{address}/v1/transactions{path}"));
+    let request =
+        triumvir_tests::http::client().post(format!("http://{address}/v1/transactions{path}"));
     let request = request.header("content-type", "application/json");
     let answer = request.body(body.to_string()).send().await?;
     let status = answer.status().as_u16();

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
 use anyhow::{Context as _, ensure};
+use reqwest::StatusCode;
 use reqwest::header::{HOST, ORIGIN};
-use reqwest::{Client, StatusCode};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 use triumvir_testkit::Cluster;
@@ -70,7 +70,7 @@ async fn the_browser_is_opened_without_the_secret() -> anyhow::Result<()> {
             StatusCode::MISDIRECTED_REQUEST,
         ),
     ] {
-        let request = Client::new()
+        let request = triumvir_tests::http::client()
             .get(&url)
             .header(HOST, host)
             .header(ORIGIN, origin);

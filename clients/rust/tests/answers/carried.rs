@@ -72,7 +72,7 @@ impl Script {
             kind: kind.to_owned(),
             identity_query: "#identity".to_owned(),
             identity: "here".to_owned(),
-            carried: Some(offer).filter(|_| !lacks),
+            carried: (!lacks).then_some(offer),
             not_carried: if lacks { "no offer" } else { "" }.to_owned(),
             ..Default::default()
         }

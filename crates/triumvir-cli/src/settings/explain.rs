@@ -34,9 +34,9 @@ pub(super) fn explain<P: Process>(error: figment::Error) -> Failure {
     };
     let path = first.path.join(".");
     let origin = first
-        .metadata
-        .as_ref()
-        .map(|metadata| origin::<P>(metadata, &path));
+        .origins()
+        .first()
+        .map(|first| origin::<P>(&first.metadata, &path));
     let place = origin
         .map(|origin| format!("{origin}: "))
         .unwrap_or_default();

@@ -4,7 +4,7 @@
 use std::marker::PhantomData;
 use std::path::Path;
 
-use figment::value::{Dict, Value};
+use figment::value::Value;
 use figment::{Figment, Metadata, Provider};
 
 use super::explain::{explain, origin};
@@ -51,7 +51,8 @@ impl Merged {
             .data()
             .map_err(explain::<P>)?
             .into_values()
-            .flat_map(Dict::into_keys)
+            .flatten()
+            .map(|(key, _)| key)
             .collect();
         Ok(Self {
             extra_keys,

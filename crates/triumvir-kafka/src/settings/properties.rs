@@ -42,7 +42,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Properties, String> {
 /// UTF-16 with a byte order mark, UTF-8, or else Java's ISO 8859-1.
 fn decode(bytes: &[u8]) -> String {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+        let units = bytes.as_chunks().0.iter().map(|pair| unit(*pair));
         String::from_utf16_lossy(&units.collect::<Vec<_>>())
     };
     match bytes {

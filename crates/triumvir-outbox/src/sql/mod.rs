@@ -109,8 +109,10 @@ impl<Q: Queries> SqlTable<Q> {
         let digit = |digit: u8| char::from(digit).to_digit(16).unwrap_or_default() as u8;
         match Q::DIALECT {
             Dialect::Postgres => column
-                .chunks_exact(2)
-                .map(|two| 16 * digit(two[0]) + digit(two[1]))
+                .as_chunks()
+                .0
+                .iter()
+                .map(|&[high, low]| 16 * digit(high) + digit(low))
                 .collect(),
             Dialect::Mysql => column,
         }

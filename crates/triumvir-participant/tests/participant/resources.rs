@@ -47,7 +47,7 @@ impl Resource for Failing {
     async fn commit(&self, _: TxnId) -> Result<Option<Write>, ResourceError> {
         let before = self
             .commits
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
                 left.checked_sub(1)
             });
         match before {

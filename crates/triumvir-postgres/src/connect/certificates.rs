@@ -130,7 +130,7 @@ impl Trusted {
 
 fn is_valid_at(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
     let parsed = parse(certificate).ok_or(CertificateError::BadEncoding)?;
-    let validity = parsed.tbs_certificate.validity;
+    let validity = parsed.tbs_certificate().validity();
     let [begin, end] = [validity.not_before, validity.not_after];
     let [begin, end] = [begin, end].map(|time| time.to_unix_duration().as_secs());
     match now.as_secs() {
@@ -206,7 +206,7 @@ impl ServerCertVerifier for Verifier {
         let Some(old) = version_1::read(certificate) else {
             return verify_tls13_signature(message, certificate, signature, algorithms);
         };
-        let key = old.tbs_certificate.subject_public_key_info.to_der();
+        let key = old.tbs_certificate().subject_public_key_info().to_der();
         let key = key.map_err(|_| CertificateError::BadEncoding)?;
         verify_tls13_signature_with_raw_key(message, &key.into(), signature, algorithms)
     }
@@ -227,13 +227,13 @@ fn common_name_fits(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> 
     let Some(parsed) = parse(certificate) else {
         return false;
     };
-    let parsed = parsed.tbs_certificate;
-    let mut extensions = parsed.extensions.iter().flatten();
+    let parsed = parsed.tbs_certificate();
+    let mut extensions = parsed.extensions().into_iter().flatten();
     if extensions.any(|extension| extension.extn_id == ID_CE_SUBJECT_ALT_NAME) {
         return false;
     }
-    let parts = parsed.subject.0.iter().flat_map(|part| part.0.iter());
-    let mut names = parts
+    let parts = parsed.subject().iter();
+    let names = parts
         .filter(|part| part.oid == COMMON_NAME)
         .filter_map(|part| {
             let utf8 = part.value.decode_as::<Utf8StringRef<'_>>();
@@ -250,5 +250,5 @@ fn common_name_fits(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> 
             .is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
         None => own.eq_ignore_ascii_case(&wanted),
     };
-    names.next_back().is_some_and(|own| fits(&own))
+    names.last().is_some_and(|own| fits(&own))
 }

@@ -12,7 +12,7 @@ pub(crate) type Algorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorith
 /// The certificate, if it has version 1.
 pub(crate) fn read(certificate: &CertificateDer<'_>) -> Option<Certificate> {
     let read = Certificate::from_der(certificate).ok()?;
-    (read.tbs_certificate.version == Version::V1).then_some(read)
+    (read.tbs_certificate().version() == Version::V1).then_some(read)
 }
 
 /// Whether `root` is a root CA without constraints, and has signed `certificate` itself.
@@ -21,18 +21,22 @@ pub(crate) fn is_issued_by(
     root: &Certificate,
     all: Algorithms<'_>,
 ) -> bool {
-    let (own, of_root) = (&certificate.tbs_certificate, &root.tbs_certificate);
-    let is_ca = of_root.version == Version::V1
-        || matches!(of_root.get::<BasicConstraints>(), Ok(Some((_, basic))) if basic.ca);
-    let is_free = matches!(of_root.get::<NameConstraints>(), Ok(None));
-    if !(is_ca && is_free && of_root.issuer == of_root.subject && own.issuer == of_root.subject) {
+    let (own, of_root) = (certificate.tbs_certificate(), root.tbs_certificate());
+    let is_ca = of_root.version() == Version::V1
+        || matches!(of_root.get_extension::<BasicConstraints>(), Ok(Some((_, basic))) if basic.ca);
+    let is_free = matches!(of_root.get_extension::<NameConstraints>(), Ok(None));
+    if !(is_ca
+        && is_free
+        && of_root.issuer() == of_root.subject()
+        && own.issuer() == of_root.subject())
+    {
         return false;
     }
-    let (Ok(message), Some(signature)) = (own.to_der(), certificate.signature.as_bytes()) else {
+    let (Ok(message), Some(signature)) = (own.to_der(), certificate.signature().as_bytes()) else {
         return false;
     };
     let mut named = all.to_vec();
-    named.retain(|algorithm| is(&own.signature, &algorithm.signature_alg_id()));
+    named.retain(|algorithm| is(own.signature(), &algorithm.signature_alg_id()));
     has_signed(root, &message, signature, &named)
 }
 
@@ -43,7 +47,7 @@ pub(crate) fn has_signed(
     signature: &[u8],
     algorithms: Algorithms<'_>,
 ) -> bool {
-    let key = &signer.tbs_certificate.subject_public_key_info;
+    let key = signer.tbs_certificate().subject_public_key_info();
     let Some(bytes) = key.subject_public_key.as_bytes() else {
         return false;
     };

@@ -83,8 +83,8 @@ impl Decisions {
         let end = (NO_VALUE.into(), then.unwrap_or(&attempt.then));
         saga.finish(self.saga_rules(), Some(txn), end, now);
         saga.settle(self.saga_rules(), self.sagas.declared_for(name.kind()), now);
-        Some((name.clone(), saga.whole_need()?))
-            .filter(|_| saga.path.back || saga.path.repeats == 0)
+        let need = saga.whole_need()?;
+        (saga.path.back || saga.path.repeats == 0).then(|| (name.clone(), need))
     }
 
     /// Why a Result record would be refused, or would make the saga stuck, with the name that is to blame. `txn` is undecided.
@@ -211,7 +211,7 @@ impl Decisions {
         if digest.is_some() {
             return Ok(None);
         }
-        let digest = Some(NO_PARTS).filter(|_| !self.rules.result_covers_all());
+        let digest = (!self.rules.result_covers_all()).then_some(NO_PARTS);
         self.commits.add(txn);
         self.end(
             txn,

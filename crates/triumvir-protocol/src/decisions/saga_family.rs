@@ -171,7 +171,7 @@ impl Decisions {
         let parent = saga.and_then(|saga| saga.as_parent(name, then.children.len()).ok());
         let seed = saga.and_then(|saga| saga.children_seed(self.saga_rules(), name));
         let trace = saga.and_then(|saga| saga.trace.clone());
-        let txn = Some(txn).filter(|_| !self.rules.child_before_commit());
+        let txn = (!self.rules.child_before_commit()).then_some(txn);
         for (child, input) in &mut then.children {
             let saga = Saga {
                 family: Family {

@@ -48,7 +48,7 @@ impl Saga {
         self.step.note_progress(rules, progress);
         (self.step.failures, self.step.error, self.step.postponed) = (0, None, true);
         if self.is_at(StepKind::Call) {
-            self.step.called = Some(wake).filter(|_| !rules.later_is_nothing());
+            self.step.called = (!rules.later_is_nothing()).then_some(wake);
         }
         let since_first = wake.saturating_sub(self.step.began.unwrap_or(wake));
         let is_spent = policy.deadline.is_some_and(|most| since_first > most);

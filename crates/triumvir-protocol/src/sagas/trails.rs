@@ -24,7 +24,7 @@ pub struct Trails(pub Vec<Trail>);
 pub fn list_of<'a>(steps: impl IntoIterator<Item = &'a Step>) -> u64 {
     let bytes = steps
         .into_iter()
-        .flat_map(|step| step.name.bytes().chain([b'/']));
+        .flat_map(|step| step.name.bytes().chain(*b"/"));
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })

@@ -108,7 +108,8 @@ impl ChangeLog {
             true => read_header(next_salt(self.salt), block).is_some(),
             false => block.starts_with(&MAGIC.to_le_bytes()),
         };
-        match file.chunks_exact(BLOCK_BYTES).skip(1).any(is_newer) {
+        let (blocks, _) = file.as_chunks::<BLOCK_BYTES>();
+        match blocks.iter().skip(1).any(|block| is_newer(block)) {
             true => damaged("a commit before the records in its log of changes is lost"),
             false => Ok(()),
         }
@@ -143,8 +144,9 @@ impl ChangeLog {
         }
         // The record that was being written at the crash is the next one. Any later one proves that a commit before it
         // is damaged, here or in the write-ahead log.
-        let mut headers = file
-            .chunks_exact(BLOCK_BYTES)
+        let (blocks, _) = file.as_chunks::<BLOCK_BYTES>();
+        let mut headers = blocks
+            .iter()
             .skip(1)
             .filter_map(|block| read_header(self.salt, block));
         if headers.any(|(number, ..)| number > self.next) {
@@ -297,8 +299,8 @@ fn next_salt(salt: u64) -> u64 {
 /// Four numbers and their checksum.
 fn sealed(salt: u64, fields: [u64; 4]) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
-    for (field, place) in fields.iter().zip(header.chunks_exact_mut(8)) {
-        place.copy_from_slice(&field.to_le_bytes());
+    for (field, place) in fields.iter().zip(header.as_chunks_mut().0) {
+        *place = field.to_le_bytes();
     }
     let (covered, sum) = header.split_at_mut(HEADER_BYTES - 8);
     let found = XxHash3_64::oneshot_with_seed(salt, covered);

@@ -97,6 +97,7 @@ pub(super) fn declare_node(source: &Path) -> anyhow::Result<PathBuf> {
     fs::copy(package.join("package.json"), declared.join("package.json"))?;
     // Each revision gets today's compiler, and today's types of Node.js.
     let mut declare = process::command(today.join("node_modules/.bin/tsc"));
+    declare.args(["--rootDir", "src"]);
     declare.args(["--emitDeclarationOnly", "--noCheck", "--typeRoots"]);
     declare.arg(today.join("node_modules/@types"));
     run(declare

@@ -7,15 +7,14 @@ use anyhow::{Context as _, ensure};
 
 use super::Job;
 use crate::process::{self, project_files, root};
-use crate::tools;
 
 pub(super) fn prepare_npm() -> anyhow::Result<()> {
-    tools::require(&[("node", "nodejs"), ("npm", "npm")])?;
+    crate::languages::NODE.require()?;
     crate::node::build()
 }
 
 pub(super) fn prepare_go() -> anyhow::Result<()> {
-    tools::require(&[("go", "golang-go")])?;
+    crate::languages::GO.require()?;
     let is_shipped = |file: &PathBuf| {
         file.starts_with("clients/go")
             && !file.starts_with("clients/go/tests")

@@ -8,7 +8,6 @@ use anyhow::{Context as _, ensure};
 
 use super::{Job, VERSION, files};
 use crate::process::{self, root};
-use crate::tools;
 
 const GROUP: &str = "dev/triumvir";
 const PARENT: &str = "triumvir-parent";
@@ -23,10 +22,11 @@ const JARS: [&str; 5] = [
 /// Applications whose tests commit. Together they use all jars.
 const APPLICATIONS: [&str; 2] = ["docs/examples/java/spring-boot", "clients/java/installed"];
 
-const DEPLOY: &str = "org.apache.maven.plugins:maven-deploy-plugin:3.1.4:deploy";
+const DEPLOY: &str = "org.apache.maven.plugins:maven-deploy-plugin:3.2.0:deploy";
 
 pub(super) fn prepare() -> anyhow::Result<()> {
-    tools::require(&[("javac", "default-jdk-headless"), ("mvn", "maven")])?;
+    crate::languages::JAVA.require()?;
+    crate::languages::MAVEN.require()?;
     process::run(maven(&root().join("clients/java")).args(["-DskipTests", "-Pquarkus", "validate"]))
 }
 

@@ -108,7 +108,7 @@ const LIBRARIES: [Library; 7] = [
     Library {
         name: "mimalloc",
         linked_by: "libmimalloc-sys",
-        sources: ("libmimalloc-sys", "c_src/mimalloc/v3"),
+        sources: ("libmimalloc-sys", "mimalloc"),
         version: ("include/mimalloc.h", &["MI_MALLOC_VERSION"]),
         license: "MIT",
         text: "LICENSE",

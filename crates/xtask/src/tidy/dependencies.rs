@@ -193,6 +193,9 @@ const TABLE: &[(&str, &[&str])] = &[
 /// Replaces functions of the C library, which the workspace's lints forbid. Its own lints are the same otherwise.
 const UNSAFE: &str = "triumvir-simulation";
 
+/// Has no code, and uses none of its dependencies, at which cargo would warn.
+const WITHOUT_CODE: &str = "triumvir-features";
+
 /// The only crate that may use openraft.
 const OPENRAFT: &str = "triumvir-replication";
 
@@ -222,6 +225,7 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
             .and_then(|lints| lints.get("workspace"))
             != Some(&Value::Boolean(true))
             && name != UNSAFE
+            && name != WITHOUT_CODE
         {
             findings.add(&place, "does not use the workspace's lints");
         }

@@ -202,7 +202,7 @@ impl Running {
             signal = self.signals.next() => signal,
             failure = stopped => {
                 let _ = end.send(());
-                finish(running.await)?;
+                let _ = finish(running.await)?;
                 return Err(failure.into());
             }
         };

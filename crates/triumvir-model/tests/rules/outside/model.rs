@@ -334,7 +334,7 @@ impl Run {
                 _ => return None,
             },
             (Step::AdapterFinishes { succeeds }, Adapter::HasVerdict(outcome)) => {
-                state.finish(Some(outcome).filter(|_| succeeds));
+                state.finish(succeeds.then_some(outcome));
                 match outcome {
                     Commit => Adapter::KnowsOwed,
                     Abort => Adapter::Idle,

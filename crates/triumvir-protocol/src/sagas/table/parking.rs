@@ -186,7 +186,7 @@ impl Sagas {
         let mut here = here
             .map(move |(name, saga)| (name.clone(), of(saga)))
             .peekable();
-        let (mut last, mut page) = (Some(after).filter(|_| all), VecDeque::new());
+        let (mut last, mut page) = (all.then_some(after), VecDeque::new());
         let rows = std::iter::from_fn(move || {
             if page.is_empty() {
                 page = read(self.shelf()?, last.as_ref()?).into();

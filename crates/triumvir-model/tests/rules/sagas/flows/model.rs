@@ -227,7 +227,7 @@ impl Run {
         );
         let effect = is_call.then(|| state.take_effect(saga));
         let value = effect.unwrap_or(state.lives[saga].effects + 1);
-        let digest = Some(DIGEST).filter(|_| !is_call);
+        let digest = (!is_call).then_some(DIGEST);
         state.record(SagaRecord::Result {
             txn,
             digest,
