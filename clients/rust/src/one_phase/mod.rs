@@ -155,7 +155,7 @@ impl Commits {
     async fn sweep(&self) {
         let Some(table) = self.ready() else { return };
         let reset = |written| (written >= SWEEP_AFTER).then_some(0);
-        if self.written.fetch_update(Relaxed, Relaxed, reset).is_err() {
+        if self.written.try_update(Relaxed, Relaxed, reset).is_err() {
             return;
         }
         let (before_millis, mut level) = (key::now_millis().saturating_sub(KEEP_MILLIS), None);
