@@ -4,10 +4,6 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { blockingRuns, cluster, nextNumber } from "./shop.mjs";
 
-const PERMISSION = ["--permission", "--experimental-permission"].find((flag) =>
-  process.allowedNodeEnvironmentFlags.has(flag),
-);
-
 describe("a call that blocks the event loop", { concurrency: true }, () => {
   const runs = (...rest) => blockingRuns({ replicas: cluster.replicas }, `busy-${nextNumber()}`, ...rest);
 
@@ -16,6 +12,6 @@ describe("a call that blocks the event loop", { concurrency: true }, () => {
   });
 
   test("runs once in a process that may start no thread", async () => {
-    assert.deepEqual(await runs(["a"], [PERMISSION, "--allow-fs-read=*"]), ["a"]);
+    assert.deepEqual(await runs(["a"], ["--permission", "--allow-fs-read=*", "--allow-net"]), ["a"]);
   });
 });
