@@ -139,12 +139,10 @@ pub(super) fn inside(package: &Value, all: &[Value]) -> anyhow::Result<Vec<(Stri
         let sources = dist::sources(carrier)?.join(directory);
         let (file, names) = library.version;
         let version = version(&files::read(sources.join(file))?, names).context(library.name)?;
-        let text = sources.join(library.text);
-        ensure!(text.is_file(), "{} does not exist", text.display());
         let component = Component {
             name: library.name.to_owned(),
             license: library.license.to_owned(),
-            texts: vec![text],
+            texts: existing([sources.join(library.text)])?,
             mark: library.mark.map(|before| format!("{before}{version}")),
             version,
             ..Component::default()
@@ -205,29 +203,36 @@ pub(super) fn runtime() -> anyhow::Result<[(String, Component); 3]> {
             .context("rustc has a version")?
             .to_owned(),
         license: "MIT OR Apache-2.0".to_owned(),
-        texts: vec![licenses::of_rust()?.join("COPYRIGHT-library.html")],
+        texts: existing([licenses::of_rust()?.join("COPYRIGHT-library.html")])?,
         ..Component::default()
     };
-    ensure!(
-        rust.texts[0].is_file(),
-        "{} does not exist",
-        rust.texts[0].display()
-    );
     Ok([
         (purl("generic", &rust.name, &rust.version), rust),
-        of_debian("libc.a", "LGPL-2.1-or-later", "LGPL-2.1")?,
-        of_debian(
-            "libgcc_eh.a",
-            "GPL-3.0-or-later WITH GCC-exception-3.1",
-            "GPL-3",
-        )?,
+        glibc()?,
+        libgcc()?,
     ])
 }
 
-/// The Debian package from which the linker takes `library`, under the name of its sources.
-fn of_debian(library: &str, license: &str, text: &str) -> anyhow::Result<(String, Component)> {
-    let path = process::output(Command::new("cc").arg(format!("-print-file-name={library}")))?;
-    let path = fs::canonicalize(path.trim()).with_context(|| format!("cc has no {library}"))?;
+/// It belongs to the compiler, which need not be a package of Debian.
+fn libgcc() -> anyhow::Result<(String, Component)> {
+    let version = process::output(Command::new("cc").arg("-dumpfullversion"))
+        .context("a release is built with GCC")?;
+    let standard = licenses::of_rust()?.join("licenses");
+    let terms = ["GPL-3.0-or-later", "GCC-exception-3.1"];
+    let component = Component {
+        name: "libgcc".to_owned(),
+        version: version.trim().to_owned(),
+        license: terms.join(" WITH "),
+        texts: existing(terms.map(|name| standard.join(format!("{name}.txt"))))?,
+        ..Component::default()
+    };
+    Ok((purl("generic", "libgcc", &component.version), component))
+}
+
+/// The Debian package from which the linker takes the C library, under the name of its sources.
+fn glibc() -> anyhow::Result<(String, Component)> {
+    let path = process::output(Command::new("cc").arg("-print-file-name=libc.a"))?;
+    let path = fs::canonicalize(path.trim()).context("cc has no libc.a")?;
     let owner = process::output(Command::new("dpkg-query").arg("--search").arg(path))
         .context("a release is built on Debian, whose packages say what is linked")?;
     let package = owner.split(':').next().unwrap_or_default();
@@ -239,18 +244,14 @@ fn of_debian(library: &str, license: &str, text: &str) -> anyhow::Result<(String
     ]);
     let shown = process::output(&mut show)?;
     let mut words = shown.split(' ').map(str::to_owned);
-    let texts: [PathBuf; 2] = [
-        Path::new("/usr/share/doc").join(package).join("copyright"),
-        Path::new("/usr/share/common-licenses").join(text),
-    ];
-    for text in &texts {
-        ensure!(text.is_file(), "{} does not exist", text.display());
-    }
     let component = Component {
         name: words.next().context(shown.clone())?,
         version: words.next().context(shown.clone())?,
-        license: license.to_owned(),
-        texts: texts.into(),
+        license: "LGPL-2.1-or-later".to_owned(),
+        texts: existing([
+            Path::new("/usr/share/doc").join(package).join("copyright"),
+            "/usr/share/common-licenses/LGPL-2.1".into(),
+        ])?,
         ..Component::default()
     };
     let system = files::read("/etc/os-release")?;
@@ -264,6 +265,13 @@ fn of_debian(library: &str, license: &str, text: &str) -> anyhow::Result<(String
         &component.version,
     );
     Ok((format!("{id}?arch=source"), component))
+}
+
+fn existing<const N: usize>(texts: [PathBuf; N]) -> anyhow::Result<Vec<PathBuf>> {
+    for text in &texts {
+        ensure!(text.is_file(), "{} does not exist", text.display());
+    }
+    Ok(texts.into())
 }
 
 #[cfg(test)]
