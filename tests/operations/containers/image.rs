@@ -15,9 +15,11 @@ use super::engine::docker;
 pub(crate) async fn build(name: &str) -> anyhow::Result<()> {
     let context = tempfile::tempdir()?;
     let root = context.path().join("root");
-    for folder in ["data", "certs"] {
+    for folder in ["data", "certs", "etc"] {
         fs::create_dir_all(root.join(folder))?;
     }
+    // Only this file leads to a library outside the usual directories, such as that of a newer GCC.
+    fs::copy("/etc/ld.so.cache", root.join("etc/ld.so.cache"))?;
     let load = Path::new(env!("CARGO_BIN_EXE_load"));
     for (program, file) in [(&*triumvir_tests::binary(), "triumvir"), (load, "load")] {
         // Without debug information, which is nine tenths of the file.

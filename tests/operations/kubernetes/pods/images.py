@@ -43,6 +43,8 @@ def _add_program(program: Path, root: Path, name: str) -> None:
     _copy(program, root / name)
     for library in re.findall(r"\s/(\S+) \(0x", run("ldd", root / name)):
         _copy(Path("/", library), root / library)
+    # Only this file leads to a library outside the usual directories, such as that of a newer GCC.
+    _copy(Path("/etc/ld.so.cache"), root / "etc/ld.so.cache")
 
 
 def _pack(root: Path, config: Json, into: Path) -> None:
