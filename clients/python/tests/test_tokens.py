@@ -70,18 +70,23 @@ class Replica:
         self.run(program(), "access", "revoke", "--certificate", certificate, "--because", "a test", *where)
 
 
+@contextmanager
+def running(own):
+    """Begins when a client with a certificate has committed."""
+    flags = ["--replica=1", f"--initial-cluster=1={own.grpc}", "--tls=certs/replica-1", "--config=server.toml"]
+    with subprocess.Popen([program(), "server", *flags], cwd=own.directory, env={}) as server:
+        try:
+            with closing(Triumvir(own.replicas, own.directory / "certs/client-web", patience=1)) as client:
+                assert until(lambda: server.poll() is not None or not failure(client)) and server.poll() is None
+            yield own
+        finally:
+            server.kill()
+
+
 @pytest.fixture(scope="module")
 def replica(tmp_path_factory):
-    with leased_ports() as port:
-        own = Replica(tmp_path_factory.mktemp("replica"), port)
-        flags = ["--replica=1", f"--initial-cluster=1={own.grpc}", "--tls=certs/replica-1", "--config=server.toml"]
-        with subprocess.Popen([program(), "server", *flags], cwd=own.directory, env={}) as server:
-            try:
-                with closing(Triumvir(own.replicas, own.directory / "certs/client-web", patience=1)) as client:
-                    assert until(lambda: server.poll() is not None or not failure(client)) and server.poll() is None
-                yield own
-            finally:
-                server.kill()
+    with leased_ports() as port, running(Replica(tmp_path_factory.mktemp("replica"), port)) as own:
+        yield own
 
 
 @pytest.fixture
@@ -107,6 +112,25 @@ def failure(client):
     except Error as error:
         return error
     return None
+
+
+def test_a_ca_without_a_key_usage_is_trusted_and_no_other(replica, tmp_path):
+    """OpenSSL makes such a CA by default. The replicas accept it, but Python's own settings do not."""
+    new = "openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
+    with leased_ports() as port:
+        own = Replica(tmp_path, port)
+        own.run(*f"{new} -subj /CN=ca -addext basicConstraints=critical,CA:TRUE -keyout ca.key -out ca.crt".split())
+        for role, name in [("replica", "1"), ("client", "web")]:
+            into = f"certs/{role}-{name}"
+            names = f"subjectAltName=URI:spiffe://triumvir/{role}/{name},IP:127.0.0.1"
+            signed = f"-CA ca.crt -CAkey ca.key -addext {names} -addext extendedKeyUsage=serverAuth,clientAuth"
+            own.run(*f"{new} -subj /CN={name} {signed} -keyout {into}/tls.key -out {into}/tls.crt".split())
+            shutil.copy(tmp_path / "ca.crt", tmp_path / into)
+        with running(own):
+            commit(Triumvir(own.replicas, tmp_path / "certs/client-web"))
+            shutil.copy(replica.directory / "certs/client-web/ca.crt", tmp_path / "certs/client-web")
+            stranger = Triumvir(own.replicas, tmp_path / "certs/client-web", patience=1)
+            assert "CERTIFICATE_VERIFY_FAILED" in str(failure(stranger))
 
 
 def test_a_token_rotates_and_an_expired_one_is_refused(replica, token, caplog):

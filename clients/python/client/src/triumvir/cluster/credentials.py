@@ -78,6 +78,9 @@ class Files:
             return last.tls, files
         try:
             context = ssl.create_default_context(cafile=self._tls[0] if files else None)
+            if files:
+                # Python alone refuses a CA without a key usage, and OpenSSL makes such by default.
+                context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             if not self._token:
                 context.load_cert_chain(self._tls[1], self._tls[2])
         except OSError as error:
