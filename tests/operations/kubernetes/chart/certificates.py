@@ -29,6 +29,8 @@ def _issue(spec: Json, ca: str | None) -> dict[str, Path]:
     line = ["openssl", "req", "-x509", "-config", "/dev/null", "-nodes", "-subj", f"/CN={spec['commonName']}"]
     line += ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", "90"]
     extensions = [f"basicConstraints=critical,CA:{'TRUE' if spec.get('isCA') else 'FALSE'}"]
+    if spec.get("isCA"):
+        extensions.append("keyUsage=critical,digitalSignature,keyEncipherment,keyCertSign")
     if ca is not None:
         line += ["-CA", f"{ca}.crt", "-CAkey", f"{ca}.key"]
         names = [f"URI:{uri}" for uri in spec["uris"]] + [f"DNS:{host}" for host in spec.get("dnsNames", [])]
