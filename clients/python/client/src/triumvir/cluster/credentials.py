@@ -79,7 +79,8 @@ class Files:
         try:
             context = ssl.create_default_context(cafile=self._tls[0] if files else None)
             if files:
-                # Python alone refuses a CA without a key usage, and OpenSSL makes such by default.
+                # The replicas accept a CA without a key usage, which OpenSSL makes by default. This also drops the
+                # other strict checks of a certificate's form. Signatures, dates and host names are still verified.
                 context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             if not self._token:
                 context.load_cert_chain(self._tls[1], self._tls[2])
