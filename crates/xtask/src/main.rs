@@ -67,7 +67,7 @@ enum Task {
     Simulate(simulate::Args),
     /// Check that `triumvir chaos` notices three broken protocol rules. Takes up to half an hour.
     ChaosMutants(chaos_mutants::Args),
-    /// Build the binary for deployment with profile-guided optimisation. Takes up to an hour on two cores.
+    /// Build the binary for deployment with profile-guided optimisation. Can take more than an hour.
     Dist,
     /// Build the container image, with the program as a static binary.
     Image(image::Args),
