@@ -6,6 +6,9 @@ use triumvir_tests::Setup;
 use super::rig::{ORDERS, Server, message};
 use super::webhooks::{OK, Partner, row, start};
 
+/// What the client of MariaDB or MySQL says if a row of a dump exists already.
+const DUPLICATE_KEY: &str = "ERROR 1062";
+
 /// Proves: a staging cluster that keeps running while its database is refreshed delivers none of production's rows.
 async fn staging_is_refreshed(production: Server, staging: Server) -> anyhow::Result<()> {
     let (partner, file) = (
@@ -29,8 +32,16 @@ async fn staging_is_refreshed(production: Server, staging: Server) -> anyhow::Re
         .sql(&[row(&["a"], "k", "own"), message("orders.new", "k", "own")].join(";"))
         .await?;
     staging.wait_rows("").await?;
-    staging.server.dump(file.path(), true).await?;
-    staging.wait_finding("journal-foreign").await?;
+    match staging.server.dump(file.path(), true).await {
+        // A dump of MariaDB or MySQL creates a table before it locks it, and the holder can write in between.
+        Err(error) if error.to_string().contains(DUPLICATE_KEY) => {
+            staging.wait_finding("journal-damaged").await?;
+        }
+        loaded => {
+            loaded?;
+            staging.wait_finding("journal-foreign").await?;
+        }
+    }
     ensure!(partner.confirmed() == ["own"], "{:?}", partner.confirmed());
     staging.wait_stream(&["own"]).await
 }
@@ -43,6 +54,23 @@ async fn staging_is_refreshed_in_postgres() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn staging_is_refreshed_in_mysql() -> anyhow::Result<()> {
     staging_is_refreshed(Server::mysql().await?, Server::mysql().await?).await
+}
+
+/// Proves: if the holder's own write has stopped a load, the rows that are loaded already are not delivered.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_load_delivers_nothing_in_mysql() -> anyhow::Result<()> {
+    let partner = Partner::start([OK; 2]).await?;
+    let setup = Setup::new().one_replica();
+    let rig = start(Server::mysql().await?, setup, &[("a", &partner)]).await?;
+    let rows = |text| [row(&["a"], "k", text), message("orders.new", "k", text)].join(";");
+    rig.sql(&rows("own")).await?;
+    rig.wait_rows("").await?;
+    let only_the_write = "delete from triumvir_participant where `key` <> 'number'";
+    rig.sql(&format!("{only_the_write}; {}", rows("real")))
+        .await?;
+    rig.wait_finding("journal-damaged").await?;
+    ensure!(partner.confirmed() == ["own"], "{:?}", partner.confirmed());
+    rig.wait_stream(&["own"]).await
 }
 
 /// Proves: a database that has lost only the confirmations of webhooks is a finding, although no holder has seen the restore.

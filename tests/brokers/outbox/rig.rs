@@ -79,7 +79,10 @@ impl Server {
             true => command.stdin(File::open(file)?).stdout(Stdio::null()),
             false => command.stdout(File::create(file)?),
         };
-        ensure!(command.status().await?.success(), "{command:?} has failed");
+        let running = command.stderr(Stdio::piped()).spawn()?;
+        let output = running.wait_with_output().await?;
+        let reason = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{command:?}: {reason}");
         Ok(())
     }
 
