@@ -54,19 +54,23 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
     let examples = examples(folder.path()).await?;
 
     // Every example prepares its order, and then waits for its book. Those for Python prepare all of it later.
+    let early = examples.len() - 5;
     let lock = [
         "begin",
         "select from items for update",
         "prepare transaction 'lock'",
     ];
-    shop.server.psql("stock", &lock).await?;
-    let book = |number: String| vec![number.clone(), format!("book {number}")];
-    let placing = start(&shop, &examples, book)?;
-    abort_all(&mut shop, examples.len() - 5).await?;
-    let unlock = "rollback prepared 'lock'";
-    shop.server.psql("stock", &[unlock]).await?;
-    for output in end(placing).await? {
-        ensure!(output.status.success(), "{output:?}");
+    // An example gives up after about a minute, so it must not wait while the others start.
+    for (number, example) in (1..).zip(examples.chunks(1)) {
+        shop.server.psql("stock", &lock).await?;
+        let book = |_| vec![number.to_string(), format!("book {number}")];
+        let placing = start(&shop, example, book)?;
+        abort_at_the_lock(&mut shop, usize::from(number <= early)).await?;
+        let unlock = "rollback prepared 'lock'";
+        shop.server.psql("stock", &[unlock]).await?;
+        for output in end(placing).await? {
+            ensure!(output.status.success(), "{output:?}");
+        }
     }
     check(&mut shop, examples.len()).await?;
 
@@ -203,18 +207,23 @@ async fn end(programs: Vec<Child>) -> anyhow::Result<Vec<Output>> {
     Ok(try_join_all(ends).await?)
 }
 
-/// Waits until `count` orders are prepared, and aborts their transactions.
-async fn abort_all(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
+/// Waits until an example waits for its book with `count` orders prepared, and aborts their transactions.
+async fn abort_at_the_lock(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
     let Shop { system, server } = shop;
     let probe = async |_: &mut Cluster| {
-        let query = "select split_part(gid, '/', 3) from pg_prepared_xacts \
+        let waiting = "select pid from pg_stat_activity \
+             where wait_event_type = 'Lock' and query ilike '%items%'";
+        let prepared = "select split_part(gid, '/', 3) from pg_prepared_xacts \
              where gid like 'triumvir/orders/%'";
-        match server.psql("postgres", &[query]).await {
-            Ok(ids) if ids.lines().count() == count => Ok(ids),
+        let waiting = server.psql("postgres", &[waiting]).await;
+        match (waiting, server.psql("postgres", &[prepared]).await) {
+            (Ok(waiting), Ok(ids)) if !waiting.is_empty() && ids.lines().count() == count => {
+                Ok(ids)
+            }
             other => Err(format!("{other:?}")),
         }
     };
-    let waited_for = "all examples to wait for the lock";
+    let waited_for = "the example to wait for the lock";
     let ids = system.cluster.wait_until(waited_for, probe).await?;
     for id in ids.lines() {
         let output = system.run(&["outcome", id, "--decide"]).await?;
