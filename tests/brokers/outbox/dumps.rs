@@ -6,9 +6,6 @@ use triumvir_tests::Setup;
 use super::rig::{ORDERS, Server, message};
 use super::webhooks::{OK, Partner, row, start};
 
-/// What the client of MariaDB or MySQL says if a row of a dump exists already.
-const DUPLICATE_KEY: &str = "ERROR 1062";
-
 /// Proves: a staging cluster that keeps running while its database is refreshed delivers none of production's rows.
 async fn staging_is_refreshed(production: Server, staging: Server) -> anyhow::Result<()> {
     let (partner, file) = (
@@ -32,16 +29,8 @@ async fn staging_is_refreshed(production: Server, staging: Server) -> anyhow::Re
         .sql(&[row(&["a"], "k", "own"), message("orders.new", "k", "own")].join(";"))
         .await?;
     staging.wait_rows("").await?;
-    match staging.server.dump(file.path(), true).await {
-        // A dump of MariaDB or MySQL creates a table before it locks it, and the holder can write in between.
-        Err(error) if error.to_string().contains(DUPLICATE_KEY) => {
-            staging.wait_finding("journal-damaged").await?;
-        }
-        loaded => {
-            loaded?;
-            staging.wait_finding("journal-foreign").await?;
-        }
-    }
+    staging.server.dump(file.path(), true).await?;
+    staging.wait_finding("journal-foreign").await?;
     ensure!(partner.confirmed() == ["own"], "{:?}", partner.confirmed());
     staging.wait_stream(&["own"]).await
 }
