@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import time
 import urllib.request
+from contextlib import suppress
 from pathlib import Path
 
 from control import HOST, PROGRAMS, Control, Json, run
@@ -184,8 +185,12 @@ class Pod:
     def sockets(self) -> tuple[set[int], set[tuple[str, int]]]:
         """The ports on which it listens, and who is connected to which of them."""
         assert self.process is not None
-        tables = [Path(f"/proc/{self.process.pid}/net/{name}") for name in ("tcp", "tcp6")]
-        rows = [line.split() for table in tables if table.exists() for line in table.read_text().splitlines()[1:]]
+        rows: list[list[str]] = []
+        for name in ("tcp", "tcp6"):
+            # The process can end at any moment, and its tables vanish with it.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                lines = Path(f"/proc/{self.process.pid}/net/{name}").read_text().splitlines()
+                rows += [line.split() for line in lines[1:]]
         ports = {int(row[1][-4:], 16) for row in rows if row[3] == "0A"}
         peers = {(".".join(map(str, bytes.fromhex(row[2][-13:-5])[::-1])), int(row[1][-4:], 16)) for row in rows}
         return ports, {(peer, port) for peer, port in peers if port in ports}
