@@ -3,6 +3,7 @@
 import functools
 import itertools
 import os
+import re
 import time
 
 IS_MYSQL = "MYSQL_TCP_PORT" in os.environ
@@ -53,6 +54,12 @@ def can_carry():
 
 def is_mariadb():
     return IS_MYSQL and "MariaDB" in query("orders", "select version()")[0][0]
+
+
+def version():
+    """The first two numbers of the server's version."""
+    [(text,)] = query("orders", "select version()")
+    return tuple(map(int, re.search(r"(\d+)\.(\d+)", text).groups()))
 
 
 def create_tables():

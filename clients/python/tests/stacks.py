@@ -17,6 +17,7 @@ import psycopg2
 import psycopg2.pool
 import psycopg_pool
 import pymysql
+import pytest
 import servers
 import sqlalchemy
 from django.db import connections
@@ -398,7 +399,8 @@ POOLS = []
 if not servers.IS_MYSQL:
     POOLS = [PsycopgPool("psycopg-pool", None, True), AsyncPsycopgPool("psycopg-pool-async", None, True)]
     POOLS = [stack.registered() for stack in POOLS]
-# Django refuses PostgreSQL 13. `cargo xtask test --servers oldest` says that it did not run.
-HAS_DJANGO = servers.IS_MYSQL or int(servers.query("orders", "show server_version_num")[0][0]) >= 140000
+# Django refuses older servers than these, and so all those of `cargo xtask test --servers oldest`.
+HAS_DJANGO = servers.version() >= ((10, 11) if servers.is_mariadb() else (8, 4) if servers.IS_MYSQL else (15, 0))
+needs_django = pytest.mark.skipif(not HAS_DJANGO, reason="this server is too old for Django")
 DJANGO = [Django("django", project.OURS), Django("django-earlier", project.BUILT_IN)] * HAS_DJANGO
 ALL = [*DRIVERS, *REGISTERED, *DJANGO]

@@ -7,9 +7,11 @@ from pathlib import Path
 import project
 import pytest
 import servers
+from stacks import needs_django
 from test_celery_worker import url  # noqa: F401
 
 
+@needs_django
 @pytest.mark.parametrize("backends", [project.OURS, project.BUILT_IN])
 @pytest.mark.parametrize("app", ["cachalot", "cacheops"])
 def test_a_query_cache_follows_the_decision(app, backends, url, triumvir_cluster):  # noqa: F811

@@ -8,16 +8,15 @@ from pathlib import Path
 
 import pytest
 import servers
-import stacks
 from gateway import gateway, post
 from sagas import LONG, create_tables, insertion, written_locally
 from servers import IS_MYSQL
+from stacks import needs_django
 
 import triumvir.django
 from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir
 from triumvir.cluster.exchange import Cluster
 
-needs_django = pytest.mark.skipif(not stacks.HAS_DJANGO, reason="Django has no driver for this server")
 WRITES = ["/* a comment */ {}", "with a as ({} returning 1) select from a", "select 1; {}"][: 1 if IS_MYSQL else None]
 
 
