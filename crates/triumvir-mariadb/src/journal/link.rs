@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use triumvir_adapter::copies::{Lock, Signs};
 use triumvir_participant::TxnId;
 
+use super::known::KnownRows;
 use super::locks::Locks;
 use crate::connect::connection::{Connection, DatabaseError, unexpected, values};
 use crate::connect::flush::{FLUSH, Flush};
@@ -41,12 +42,13 @@ pub struct Link {
     pub(super) hindrance: Option<String>,
     /// The counter, once this copy is the holder.
     beats: u8,
-    /// These three are the holder's, too.
+    /// These four are the holder's, too.
     pub(super) claim: Claim,
     /// The server's settings at the end of the last call.
     pub(super) flush: Flush,
     /// The branches that are live in the journal.
     pub(super) live: HashSet<TxnId>,
+    pub(super) known: KnownRows,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +85,7 @@ impl Link {
             claim: Claim::Whole,
             flush: Flush(1, 1),
             live: HashSet::new(),
+            known: KnownRows::default(),
         })
     }
 

@@ -1,5 +1,6 @@
 //! The journal of a participant in a MariaDB or MySQL database, and the lock for which its copies compete.
 
+mod known;
 pub(crate) mod lacks;
 mod link;
 mod locks;

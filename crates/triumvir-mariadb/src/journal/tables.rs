@@ -1,12 +1,13 @@
 //! The SQL of the journal's two tables.
 //!
-//! Several participants share them, at REPEATABLE READ. They do not deadlock: only a DELETE of a missing row locks a
-//! gap, and a transaction deletes after all its inserts. No statement that locks reads a range.
+//! Several participants share them, at REPEATABLE READ. They do not deadlock: only an UPDATE or DELETE of a missing row
+//! locks a gap, and a transaction makes those after all its inserts. No statement that locks reads a range.
 
 use mysql_async::Row;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Header, Prune, StateRow, Stored, Wanted};
 
+use super::known::KnownRows;
 use super::link::Link;
 use crate::connect::connection::{Connection, DatabaseError, is_denied, unexpected, values};
 use crate::connect::name_lock::Problem;
@@ -107,7 +108,8 @@ impl Tables {
         link: &mut Link,
         changes: &Changes,
     ) -> Result<(), DatabaseError> {
-        let mut statements = self.statements(changes);
+        link.known.remove(&changes.delete_state);
+        let mut statements = self.statements(changes, &link.known);
         if statements.is_empty() {
             return Ok(());
         }
@@ -118,6 +120,7 @@ impl Tables {
         for call in join(statements, "") {
             link.call(call).await?;
         }
+        link.known.add(&changes.put_state);
         if link.connection.is_acknowledged().await? {
             return Ok(());
         }
@@ -129,7 +132,7 @@ impl Tables {
         link.connection.confirm(&write).await
     }
 
-    fn statements(&self, changes: &Changes) -> Vec<String> {
+    fn statements(&self, changes: &Changes, known: &KnownRows) -> Vec<String> {
         let name = &self.name;
         let branches = changes.put_branches.iter().map(|row| {
             let (txn, committed) = (row.txn, row.committed);
@@ -140,12 +143,22 @@ impl Tables {
         });
         let changed = ["ended", "committed", "branch", "note", "seen"];
         let mut statements = put("triumvir_journal", COLUMNS, &changed, branches);
-        let state = changes.put_state.iter().map(|row| {
-            let [part, key, value] = [row.part.as_bytes(), &row.key, &row.value].map(literal);
+        let literals = |row: &StateRow| [row.part.as_bytes(), &row.key, &row.value].map(literal);
+        let (existing, others): (Vec<_>, Vec<_>) =
+            (changes.put_state.iter()).partition(|row| known.contains(row));
+        let state = others.into_iter().map(|row| {
+            let [part, key, value] = literals(row);
             format!("({name},{part},{key},{value})")
         });
         let columns = "part, `key`, value";
         statements.extend(put("triumvir_participant", columns, &["value"], state));
+        statements.extend(existing.into_iter().map(|row| {
+            let [part, key, value] = literals(row);
+            format!(
+                "UPDATE triumvir_participant FORCE INDEX (PRIMARY) SET value = {value} \
+                 WHERE name = {name} AND part = {part} AND `key` = {key};"
+            )
+        }));
         for some in changes.delete_branches.chunks(AT_ONCE) {
             let key = |txn| format!("SELECT _ascii'{txn}' COLLATE ascii_bin txn");
             let same = "j.txn = gone.txn";
@@ -188,6 +201,8 @@ impl Tables {
             state: self.load_state(link).await?,
             ..Stored::default()
         };
+        link.known = KnownRows::default();
+        link.known.add(&stored.state);
         for row in link.call(queries).await? {
             match row.len() {
                 1 => stored.highest = Some(txn(row)?),

@@ -98,6 +98,7 @@ fn put(put_branches: Vec<BranchRow>, put_state: Vec<StateRow>) -> Changes {
 
 /// Proves: with a statement-based binary log, odd defaults and few rights, the tables give back what was written, byte by
 /// byte. Writes are atomic at any size, and participants do not deadlock. Only the session of an idle copy is ended.
+/// The holder puts no row of its header into a table that a dump has just created.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tables_and_the_lock_keep_their_promises() -> anyhow::Result<()> {
     let server = server(&[
@@ -113,6 +114,7 @@ async fn the_tables_and_the_lock_keep_their_promises() -> anyhow::Result<()> {
         set global sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES', global sql_select_limit = 1, global autocommit = 0";
     server.sql(odd).await?;
     rows_come_back(&server).await?;
+    a_dump_finds_its_table_empty(&server).await?;
     neighbours_do_not_deadlock(&server).await?;
     only_an_idle_copy_is_ended(&server).await?;
 
@@ -188,6 +190,51 @@ async fn rows_come_back(server: &Mariadb) -> anyhow::Result<()> {
         highest: Some(id(1199)),
     };
     ensure!(Copy::holder(server, &name).await?.load().await? == stored);
+    Ok(())
+}
+
+async fn a_dump_finds_its_table_empty(server: &Mariadb) -> anyhow::Result<()> {
+    let row = |key: &str, bytes| StateRow {
+        part: "journal".to_owned(),
+        ..state(key, bytes)
+    };
+    let both = |bytes| put(Vec::new(), vec![row("holder", bytes), row("number", bytes)]);
+    let mut first = Copy::holder(server, "staging").await?;
+    first
+        .write(&put(Vec::new(), vec![row("number", 1)]))
+        .await?;
+    first.0.close(first.1).await;
+
+    // This holder reads one of the rows, and inserts the other.
+    let mut copy = Copy::holder(server, "staging").await?;
+    copy.load().await?;
+    copy.write(&both(2)).await?;
+    let lengths =
+        "select length(value) from stock.triumvir_participant where name = 'staging' limit 9";
+    ensure!(server.sql(lengths).await?.split_whitespace().eq(["2", "2"]));
+
+    // A row that it has deleted itself is inserted again.
+    let delete = Changes {
+        delete_state: vec![("journal".to_owned(), "holder".into())],
+        ..Changes::default()
+    };
+    copy.write(&delete).await?;
+    copy.write(&both(3)).await?;
+    ensure!(server.sql(lengths).await?.split_whitespace().eq(["3", "3"]));
+
+    let as_root = async |statements| {
+        let session = "use stock; set session transaction isolation level repeatable read";
+        server
+            .sql(&format!("{session}; {statements}; commit"))
+            .await
+    };
+    as_root(
+        "create table dumped as select * from triumvir_participant; truncate triumvir_participant",
+    )
+    .await?;
+    copy.write(&both(4)).await?;
+    as_root("insert into triumvir_participant select * from dumped").await?;
+    ensure!(copy.load().await?.state == both(3).put_state);
     Ok(())
 }
 
