@@ -80,7 +80,7 @@ async fn writes_fail(kind: Kind) -> anyhow::Result<()> {
                 "set global rpl_semi_sync_master_enabled = 0",
             ),
             (
-                "create trigger full_disk before insert on triumvir_participant for each row \
+                "create trigger full_disk before update on triumvir_participant for each row \
                  signal sqlstate 'HY000' set mysql_errno = 1114, message_text = 'The table is full'",
                 "The table is full",
                 "drop trigger full_disk",
