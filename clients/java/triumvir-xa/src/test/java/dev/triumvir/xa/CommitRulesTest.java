@@ -8,6 +8,10 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
 import dev.triumvir.junit.internal.Await;
+import dev.triumvir.servers.Database;
+import dev.triumvir.servers.MariaDb;
+import dev.triumvir.servers.Router;
+import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.link.BranchId;
 import jakarta.transaction.RollbackException;
 import java.sql.SQLException;
@@ -256,6 +260,67 @@ class CommitRulesTest extends Scenario {
 
         store.server().execute(store.database(), store.insert("a"));
         assertThat(store.items()).containsExactly("a");
+    }
+
+    /** The address has moved to another server, where a stranger's session has the number of the branch's. */
+    @Test
+    void rule8ATimeoutCancelsNothingAtAnotherServer() throws Exception {
+        Database next = Shared.create(closing(MariaDb.start()), "stock");
+        Session holder = connect(mariaDb(), next.xaDataSource("stock"));
+        holder.execute("do get_lock('gate', 0)");
+        Router router = closing(new Router(Shared.mariaDb()));
+        XADataSource source = start(owner()).wrap(mariaDb().name(), router.xaDataSource("stock", ""));
+        Session session = numbered(holder.number() + 1, source);
+        Session stranger = numbered(session.number(), next.xaDataSource("stock"));
+        assertThat(stranger.number()).isEqualTo(session.number());
+        var waiting = Shared.background(() -> {
+            stranger.execute("insert into items values (concat(get_lock('gate', 600)))");
+            return null;
+        });
+        String waits = "select 1 from information_schema.processlist where state = 'User lock'";
+        Await.until("the stranger", () -> !next.query("stock", waits).isEmpty());
+        MANAGER.begin();
+        session.put("a");
+        router.switchTo(next);
+
+        timeOut(MANAGER.getTransaction());
+        MANAGER.rollback();
+
+        String kills = "select variable_value from information_schema.global_status where variable_name = 'COM_KILL'";
+        Await.until("the cancel", () -> !next.query("stock", kills).equals(List.of("0")));
+        holder.xa().close();
+        waiting.get();
+        assertThat(next.query("stock", "select item from items")).containsExactly("1");
+    }
+
+    /** Connects until a session has at least this number. */
+    private Session numbered(long least, XADataSource source) throws SQLException {
+        Session session = connect(mariaDb(), source);
+        while (session.number() < least) {
+            session.xa().close();
+            session = connect(mariaDb(), source);
+        }
+        return session;
+    }
+
+    /** A server's error for a full disk or table is no fault of the work, so a retry can help. */
+    @ParameterizedTest
+    @ValueSource(ints = {53100, 1021, 1114})
+    void aPrepareThatLacksSpaceIsTransient(int code) throws Exception {
+        Store store = code == 53100 ? stock() : mariaDb();
+        String raise = code == 53100
+                ? "do $$ begin raise disk_full; end $$"
+                : "signal sqlstate 'HY000' set mysql_errno = " + code;
+        var full = (SQLException) catchThrowable(() -> store.server().execute("stock", raise));
+        Faults faults = new Faults().on("prepare", (real, arguments) -> {
+            throw Failures.ofDriver(full);
+        });
+        Triumvir triumvir = start(owner());
+
+        Told told = put("a", connect(triumvir, store, faults), connect(triumvir, orders()));
+
+        assertThat(told.outcome()).isEqualTo(ROLLED_BACK);
+        assertThat(told.reason().isTransient()).isTrue();
     }
 
     @Test

@@ -11,6 +11,7 @@ import dev.triumvir.servers.MariaDb;
 import dev.triumvir.servers.Postgres;
 import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
+import dev.triumvir.xa.internal.commit.Member;
 import dev.triumvir.xa.internal.link.BranchId;
 import java.time.Duration;
 import java.util.List;
@@ -378,25 +379,36 @@ class RecoveryRulesTest extends Scenario {
         Await.until("a second of uptime", () -> !server.query("stock", uptime).equals(List.of("0")));
         Triumvir triumvir = start(owner());
         Session doomed = connect(triumvir, store, failingCommits());
-        long taken = connectionId(doomed);
+        long taken = doomed.number();
         put("a", connect(triumvir, orders()), doomed);
         triumvir.close();
 
         server.restart();
         Session innocent = connect(store, server.xaDataSource("stock"));
-        while (connectionId(innocent) < taken) {
+        while (innocent.number() < taken) {
             innocent.xa().close();
             innocent = connect(store, server.xaDataSource("stock"));
         }
-        assertThat(connectionId(innocent)).isEqualTo(taken);
+        assertThat(innocent.number()).isEqualTo(taken);
         recover(survivor(), store);
 
         assertThat(store.items()).containsExactly("a");
         innocent.execute("select 1");
     }
 
-    private static long connectionId(Session session) throws Exception {
-        return session.sql().unwrap(org.mariadb.jdbc.Connection.class).getThreadId();
+    /** The branch is as replication brings it from a former primary that had started in the same second. */
+    @Test
+    void rule15AfterAFailoverNoConnectionIsKilled() throws Exception {
+        Triumvir triumvir = start(owner());
+        Session innocent = connect(triumvir, mariaDb());
+        String sameNumberAndStart = ((Member) innocent.xa().getXAResource()).link.id();
+        BranchId former = branch(triumvir, null, mariaDb().name() + "@former");
+        mariaDb().plant(
+                new BranchId(former.transaction(), former.cluster(), former.resource(), "0", sameNumberAndStart), "a");
+
+        recover(survivor(), mariaDb());
+
+        innocent.execute("select 1");
     }
 
     @Test

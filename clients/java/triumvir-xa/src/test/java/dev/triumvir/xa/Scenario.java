@@ -53,6 +53,11 @@ abstract class Scenario {
             }
         }
 
+        /** The number of its session in MariaDB. */
+        long number() throws SQLException {
+            return sql.unwrap(org.mariadb.jdbc.Connection.class).getThreadId();
+        }
+
         /** Enlists the connection, and inserts a row. */
         void put(String item) throws Exception {
             enlist();

@@ -19,7 +19,7 @@ import java.util.regex.Pattern;
  * wrong.
  */
 public final class Ids {
-    /** In place of the cluster's id, until that is known. Such a branch is never prepared. */
+    /** In place of the cluster's id, until that is known. Such a branch is prepared only if it commits alone. */
     public static final String NO_CLUSTER = "-";
 
     private static final Pattern ID = Pattern.compile("[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}");

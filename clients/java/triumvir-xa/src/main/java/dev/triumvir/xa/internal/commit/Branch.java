@@ -97,17 +97,22 @@ final class Branch {
         return mayBePrepared;
     }
 
-    /** Returns its receipt, whose errors prove no rollback. */
+    /**
+     * Returns its receipt, whose errors prove no rollback. If the branch must be prepared, the cluster still hears
+     * nothing: until its commit has returned, the outcome is unknown, and recovery may end it either way.
+     */
     Receipt commitInOnePhase() throws XAException, SQLException {
         Receipt receipt = member.link.receipt(true);
+        mayBePrepared = member.link.prepareIfOnePhaseIsUnsafe(id);
         try {
-            member.link.driver().commit(id, true);
+            member.link.driver().commit(id, !mayBePrepared);
         } catch (XAException e) {
             if (e.errorCode != XAException.XA_HEURCOM) {
                 throw e;
             }
             Log.quietly(() -> member.link.driver().forget(id));
         }
+        mayBePrepared = false;
         return receipt;
     }
 

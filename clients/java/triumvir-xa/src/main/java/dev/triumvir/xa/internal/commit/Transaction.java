@@ -390,7 +390,8 @@ public final class Transaction {
             receipt.require(settings.commitTimeout());
         } catch (XAException | SQLException | RuntimeException e) {
             String reason = "the commit at " + branch.name() + " has failed";
-            if (receipt == null && (Failures.isRollback(e) || branch.member.link.provesRollback(e))) {
+            boolean mayCommit = receipt != null || branch.mayBePrepared();
+            if (!mayCommit && (Failures.isRollback(e) || branch.member.link.provesRollback(e))) {
                 branch.abandon();
                 throw new TriumvirException(
                         reason + ": " + Log.describe(e), null, Outcome.ROLLED_BACK, Failures.isTransient(e), e);

@@ -11,7 +11,8 @@ import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 
 /**
- * Galera has no XA, so the branch of a local step is an ordinary transaction there, in which the server obeys a COMMIT.
+ * Galera has no XA, and MariaDB with a binary log has no durable XA commit in one phase. So the branch of a local step is
+ * an ordinary transaction there, in which the server obeys a COMMIT.
  * The proxies refuse the usual statements that end it, and a savepoint shows whether another one has. Until
  * {@link #begin}, this is the guard of any MariaDB or MySQL.
  */

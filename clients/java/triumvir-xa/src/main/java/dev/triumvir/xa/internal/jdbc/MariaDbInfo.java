@@ -14,7 +14,7 @@ import java.util.regex.Pattern;
  */
 final class MariaDbInfo extends DatabaseInfo {
     /** Adapters compute the same text. */
-    private static final String IDENTITY = """
+    static final String IDENTITY = """
             SELECT concat_ws('/', 'mysql', @@hostname, @@port, @@server_id, \
             unix_timestamp() - CAST(variable_value AS SIGNED))
             FROM /*M! information_schema. */ /*!80000 performance_schema. */ global_status \

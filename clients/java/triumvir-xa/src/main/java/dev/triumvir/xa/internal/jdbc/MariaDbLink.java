@@ -8,7 +8,7 @@ import dev.triumvir.xa.internal.support.Worker;
 import java.lang.reflect.Field;
 import java.net.Socket;
 import java.sql.Connection;
-import java.sql.ResultSet;
+import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -17,6 +17,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 import javax.sql.XAConnection;
+import javax.sql.XADataSource;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.XAResource;
 
@@ -27,10 +28,6 @@ import javax.transaction.xa.XAResource;
  * COMMIT from elsewhere can answer OK, commit nothing, and hide the branch until the server restarts.
  */
 final class MariaDbLink extends SqlLink {
-    /** Both times are those of the statement's start, so the difference is the same until the server restarts. */
-    private static final String IDENTIFY = "select connection_id(), unix_timestamp() - cast(variable_value as signed)"
-            + " from information_schema.global_status where variable_name = 'UPTIME'";
-
     private static final Pattern ONE_HOST = Pattern.compile("(?s)jdbc:(?:mariadb|mysql)://[^,?]*(?:\\?.*)?");
     private static final Pattern RECONNECT = Pattern.compile("(?i)autoReconnect\\w*=(?:true|yes)");
 
@@ -42,17 +39,23 @@ final class MariaDbLink extends SqlLink {
     private static final long PAUSE_MILLIS = 20;
     private static final long CLOSE_MILLIS = 1000;
 
-    private final Call cancel = driverMethod("org.mariadb.jdbc.Connection", "cancelCurrentQuery");
+    private final XADataSource source;
     private final Call client = driverMethod("org.mariadb.jdbc.Connection", "getClient");
     /**
      * The connection's number, and when the server has started: after a restart, another connection has that number.
      */
     private final String id;
 
-    private final Call number;
-    private final Object firstNumber;
+    /** Names the server and the second of its start. It is empty if the server does not tell them. */
+    private final String identity;
+
+    private final Call login;
+    private final Object firstLogin;
 
     private final boolean isMariaDb;
+    /** Whether the server is MariaDB with a binary log, where a crash can take back XA COMMIT ... ONE PHASE. */
+    private final boolean losesOnePhase;
+
     private final GaleraGuard galera;
     private final SemiSync semiSync;
     private final AbandonedSessions abandoned;
@@ -67,33 +70,34 @@ final class MariaDbLink extends SqlLink {
     /** Whether the server has refused XA START, as Galera does. */
     private volatile boolean lacksXa;
 
-    MariaDbLink(XAConnection xa, Connection handle, Standby standby) throws SQLException {
+    MariaDbLink(XADataSource source, XAConnection xa, Connection handle, Standby standby) throws SQLException {
         super(xa, handle);
+        this.source = source;
+        // After a restart or a failover, a new session can have the former number. Its context is another object.
+        Call ofMariaDb = driverMethod("org.mariadb.jdbc.Connection", "getContext");
+        login = ofMariaDb == null ? driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getId") : ofMariaDb;
+        firstLogin = login();
         isMariaDb = MariaDbInfo.isMariaDb(handle);
         semiSync = standby.semiSync;
         abandoned = standby.abandoned;
         abandoned.admit(handle);
-        session = session(handle);
+        identity = server().identity().orElse("");
+        session = Long.parseLong(ask("connection_id()"));
+        losesOnePhase = isMariaDb && ask("@@log_bin + 0").equals("1");
         waitedAfterCommit = semiSync.look(handle);
-        id = isMariaDb ? identify(handle) : "";
-        Call ofMariaDb = driverMethod("org.mariadb.jdbc.Connection", "getThreadId");
-        number = ofMariaDb == null ? driverMethod("com.mysql.cj.jdbc.JdbcConnection", "getId") : ofMariaDb;
-        firstNumber = number();
+        id = isMariaDb ? lastDigits(session, NUMBER_DIGITS) + lastDigits(startSecond(), START_DIGITS) : "";
         galera = new GaleraGuard(handle, mayReconnect());
     }
 
-    private static long session(Connection handle) throws SQLException {
-        return Long.parseLong(ServerSettings.read(handle, "select 'id', connection_id()").get("id"));
+    private String ask(String expression) throws SQLException {
+        return ServerSettings.read(handle, "select 'value', " + expression).get("value");
     }
 
-    private static String identify(Connection handle) throws SQLException {
-        try (Statement statement = handle.createStatement();
-                ResultSet row = statement.executeQuery(IDENTIFY)) {
-            if (!row.next()) {
-                throw new SQLException("MariaDB does not show its uptime");
-            }
-            return lastDigits(row.getLong(1), NUMBER_DIGITS) + lastDigits(row.getLong(2), START_DIGITS);
+    private long startSecond() throws SQLException {
+        if (identity.isEmpty()) {
+            throw new SQLException("MariaDB does not show its uptime");
         }
+        return Long.parseLong(identity.substring(identity.lastIndexOf('/') + 1));
     }
 
     private static String lastDigits(long number, int count) {
@@ -114,7 +118,7 @@ final class MariaDbLink extends SqlLink {
     @Override
     public void start(BranchId branch, int flags, boolean isLocal) throws XAException {
         try {
-            if (!isLocal || !lacksXa) {
+            if (!isLocal || !(lacksXa || losesOnePhase)) {
                 super.start(branch, flags, isLocal);
                 return;
             }
@@ -156,21 +160,45 @@ final class MariaDbLink extends SqlLink {
     /** Both drivers reconnect by themselves if the URL has several hosts. */
     @Override
     public boolean hasReconnected() {
-        return !number().equals(firstNumber);
+        return !login().equals(firstLogin);
     }
 
-    private Object number() {
+    private Object login() {
         try {
-            return number == null ? "" : number.run();
+            return login == null ? "" : login.run();
         } catch (ReflectiveOperationException e) {
             return "";
         }
     }
 
+    /** The driver's own cancel would send the session's number to whichever server has the address now. */
     @Override
-    public void cancel() throws ReflectiveOperationException {
-        if (cancel != null) {
-            cancel.run();
+    public void cancel() throws SQLException {
+        XAConnection other = source.getXAConnection();
+        try {
+            kill(other.getConnection(), session);
+        } finally {
+            other.close();
+        }
+    }
+
+    /**
+     * Kills a session of the server at which this link began, and returns whether it was there. On another server, after
+     * a restart, and if the driver reconnects between the two statements, the variable is null and names no session.
+     */
+    private boolean kill(Connection through, long number) throws SQLException {
+        String choose = "set @triumvir_session = if(binary (" + MariaDbInfo.IDENTITY + ") = ?, " + number + ", null)";
+        try (PreparedStatement choice = through.prepareStatement(choose);
+                Statement statement = through.createStatement()) {
+            choice.setString(1, identity);
+            choice.execute();
+            statement.execute("kill connection @triumvir_session");
+            return true;
+        } catch (SQLException e) {
+            if (e.getErrorCode() != UNKNOWN_THREAD) {
+                throw e;
+            }
+            return false;
         }
     }
 
@@ -225,9 +253,7 @@ final class MariaDbLink extends SqlLink {
     @Override
     public boolean prepare(BranchId branch) throws XAException, SQLException {
         if (isMariaDb && !detaches && (waitedAfterCommit || semiSync.waitsAfterCommit())) {
-            try (Statement statement = handle.createStatement()) {
-                statement.execute("set session pseudo_slave_mode = 1");
-            }
+            execute("set session pseudo_slave_mode = 1");
             detaches = true;
         }
         boolean isPrepared = super.prepare(branch);
@@ -237,6 +263,25 @@ final class MariaDbLink extends SqlLink {
             handle.setAutoCommit(true);
         }
         return isPrepared;
+    }
+
+    /** The branch stays attached, because the wait of its commit for the replica covers the prepare, too. */
+    @Override
+    public boolean prepareIfOnePhaseIsUnsafe(BranchId branch) throws XAException, SQLException {
+        if (!losesOnePhase || galera.isNeeded()) {
+            return false;
+        }
+        if (detaches) {
+            execute("set session pseudo_slave_mode = 0");
+            detaches = false;
+        }
+        return super.prepare(branch);
+    }
+
+    private void execute(String sql) throws SQLException {
+        try (Statement statement = handle.createStatement()) {
+            statement.execute(sql);
+        }
     }
 
     @Override
@@ -272,13 +317,8 @@ final class MariaDbLink extends SqlLink {
         }
         long number = Long.parseLong(other, 0, NUMBER_DIGITS, 36);
         for (int kills = 0; kills < KILLS_MAX; kills++) {
-            try (Statement statement = handle.createStatement()) {
-                statement.execute("kill connection " + number);
-            } catch (SQLException e) {
-                if (e.getErrorCode() == UNKNOWN_THREAD) {
-                    return;
-                }
-                throw e;
+            if (!kill(handle, number)) {
+                return;
             }
             Worker.sleep(PAUSE_MILLIS);
         }

@@ -53,7 +53,7 @@ public class SqlLink implements Link {
             Connection handle = xa.getConnection();
             SqlLink link = switch (handle.getMetaData().getDatabaseProductName()) {
                 case "PostgreSQL" -> new PostgresLink(xa, handle, standby.postgres);
-                case "MariaDB", "MySQL" -> new MariaDbLink(xa, handle, standby);
+                case "MariaDB", "MySQL" -> new MariaDbLink(source, xa, handle, standby);
                 case "Apache Derby" ->
                     new SqlLink(xa, handle) {
                         @Override

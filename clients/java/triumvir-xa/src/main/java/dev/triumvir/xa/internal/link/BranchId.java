@@ -23,7 +23,7 @@ public record BranchId(String transaction, String cluster, String resource, Stri
     public static final int BRANCHES_MAX = 36 * 36;
 
     private static final Pattern QUALIFIER =
-            Pattern.compile("([0-9a-f]{8})/([\\w.-]{1,32}@[0-9a-z]{6})/([0-9a-z]{1,2})/([0-9a-z]{12}|)");
+            Pattern.compile("([0-9a-f]{8}|-)/([\\w.-]{1,32}@[0-9a-z]{6})/([0-9a-z]{1,2})/([0-9a-z]{12}|)");
 
     /** Empty if Triumvir has not made this Xid. */
     public static Optional<BranchId> of(Xid xid) {
@@ -35,6 +35,14 @@ public record BranchId(String transaction, String cluster, String resource, Stri
         return Ids.isId(transaction) && parts.matches()
                 ? Optional.of(new BranchId(transaction, parts.group(1), parts.group(2), parts.group(3), parts.group(4)))
                 : Optional.empty();
+    }
+
+    /**
+     * Whether it began before its instance had reached the cluster. If it is prepared, it is its transaction's only
+     * branch, and its commit has begun.
+     */
+    public boolean hasNoCluster() {
+        return cluster.equals(Ids.NO_CLUSTER);
     }
 
     public String qualifier() {

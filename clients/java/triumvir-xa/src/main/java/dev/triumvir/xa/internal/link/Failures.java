@@ -16,6 +16,10 @@ public final class Failures {
     private static final int DUPLICATE_ENTRY_WITH_KEY_NAME = 1586;
     private static final String LOCK_NOT_AVAILABLE = "55P03";
     private static final int LOCK_WAIT_TIMEOUT = 1205;
+    /** MariaDB and MySQL have these in place of PostgreSQL's class 53. Their SQLSTATE says nothing. */
+    private static final int DISK_FULL = 1021;
+
+    private static final int TABLE_FULL = 1114;
     /** Agroal's error has no class and no code of its own. */
     private static final Pattern AGROAL_TIMEOUT = Pattern.compile("(Sorry, a|A)cquisition timeout.*");
 
@@ -80,9 +84,16 @@ public final class Failures {
     public static boolean isTransient(Exception error) {
         return isConflict(error)
                 || sqlState(error).startsWith("08")
+                || anyCause(error, cause -> cause instanceof SQLException sql && lacksResources(sql))
                 || hasCode(error, XAException.XA_RBDEADLOCK)
                 || hasCode(error, XAException.XA_RBCOMMFAIL)
                 || hasCode(error, XAException.XA_RBTRANSIENT);
+    }
+
+    private static boolean lacksResources(SQLException error) {
+        String state = String.valueOf(error.getSQLState());
+        int code = error.getErrorCode();
+        return state.startsWith("53") || (state.equals("HY000") && (code == DISK_FULL || code == TABLE_FULL));
     }
 
     private static boolean isConflict(Exception error) {

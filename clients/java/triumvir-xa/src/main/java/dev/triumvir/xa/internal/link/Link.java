@@ -43,7 +43,10 @@ public interface Link {
         return "";
     }
 
-    /** Ends the connection with this {@link #id}, if the server lets nobody else finish its branch until then. */
+    /**
+     * Ends the connection with this {@link #id}, if the server lets nobody else finish its branch until then. The id
+     * must be from this link's {@link #site}.
+     */
     default void evict(String id) throws SQLException {}
 
     /** Why the server's version or settings forbid prepared branches. Recovery asks in each round. */
@@ -84,6 +87,11 @@ public interface Link {
     /** Prepares the branch. Returns false if it has only read, and is over. */
     default boolean prepare(BranchId branch) throws XAException, SQLException {
         return driver().prepare(branch) != XAResource.XA_RDONLY;
+    }
+
+    /** Prepares a transaction's only branch if a crash could take back its commit in one phase. Returns whether it has. */
+    default boolean prepareIfOnePhaseIsUnsafe(BranchId branch) throws XAException, SQLException {
+        return false;
     }
 
     /** Whether this error at the end of the connection's own prepared branch only says that it had no writes. */

@@ -21,7 +21,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
-import java.util.stream.Collectors;
 import javax.transaction.xa.XAException;
 import javax.transaction.xa.Xid;
 
@@ -239,7 +238,8 @@ final class Recovery {
     }
 
     private boolean isOurs(BranchId branch) {
-        return branch.cluster().equals(clusterId) && branch.resource().startsWith(resource.name() + "@");
+        return (branch.cluster().equals(clusterId) || branch.hasNoCluster())
+                && branch.resource().startsWith(resource.name() + "@");
     }
 
     /**
@@ -313,12 +313,19 @@ final class Recovery {
      * round.
      */
     private Map<Key, String> resolveDue() throws IOException {
-        Map<String, List<String>> due = prepared.keySet().stream()
+        Map<Key, String> verdicts = new LinkedHashMap<>();
+        Map<String, List<String>> due = new HashMap<>();
+        prepared.keySet().stream()
                 .filter(key -> untilDue(key) <= 0 && !instance.committing().contains(key.id()))
                 .sorted(Comparator.comparing(stuck::containsKey))
                 .limit(Cluster.IDS_MAX)
-                .collect(Collectors.groupingBy(Key::resource, Collectors.mapping(Key::id, Collectors.toList())));
-        Map<Key, String> verdicts = new LinkedHashMap<>();
+                .forEachOrdered(key -> {
+                    if (prepared.get(key).get(0).branch().hasNoCluster()) {
+                        verdicts.put(key, "commit");
+                    } else {
+                        due.computeIfAbsent(key.resource(), name -> new ArrayList<>()).add(key.id());
+                    }
+                });
         for (var ids : due.entrySet()) {
             Json answer = timed(() -> cluster.resolve(ids.getKey(), ids.getValue()));
             for (String id : ids.getValue()) {
@@ -333,10 +340,15 @@ final class Recovery {
         return timed(instance.ids()::read).equals(clusterId);
     }
 
+    /** A branch of another place has come by replication, and the number of its connection means nothing here. */
     private boolean evictOwners(Key key) {
         try {
             for (Listed one : prepared.get(key)) {
-                line.run(link -> link.evict(one.branch().connection()));
+                line.run(link -> {
+                    if (key.resource().equals(resource.outsideName(link.site()))) {
+                        link.evict(one.branch().connection());
+                    }
+                });
             }
             return true;
         } catch (Exception e) {

@@ -46,7 +46,7 @@ record Scan(
         String own = ids.clusterId();
         return branches.keySet().stream()
                 .filter(branch -> !own.equals(Ids.NO_CLUSTER) && !branch.cluster().equals(own))
-                .filter(branch -> branch.resource().equals(resource))
+                .filter(branch -> !branch.hasNoCluster() && branch.resource().equals(resource))
                 .map(BranchId::transaction)
                 .filter(id -> Ids.millis(ids.next()) - Ids.millis(id) > STRANDED_MILLIS)
                 .min(String::compareTo)
