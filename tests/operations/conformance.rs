@@ -331,6 +331,24 @@ async fn a_service_that_reserves_after_the_abort_is_named() -> anyhow::Result<()
     Ok(())
 }
 
+/// Proves: the suite sends a delayed `prepare` after a refusal. This service stores neither the refusal nor its `abort`.
+#[tokio::test]
+async fn a_service_that_reserves_after_its_refusal_is_named() -> anyhow::Result<()> {
+    let change = |service: &str| {
+        let skip =
+            r#"lambda database, txn, _: (200, {}) if txn in REFUSED else abort(database, txn, _)"#;
+        service
+            .replace("abort(database, txn, None)", "REFUSED.add(txn)")
+            .replace(
+                r#""abort": abort}"#,
+                &format!("\"abort\": {skip}}}\nREFUSED = set()"),
+            )
+    };
+    let broken = payments(change, &["--only=reservations"], "directory").await?;
+    assert_eq!(broken, ["reservations: broken"]);
+    Ok(())
+}
+
 /// Starts the server again whenever it is killed, like a service manager.
 async fn keep_running(server: &mut Mariadb) -> anyhow::Result<()> {
     loop {

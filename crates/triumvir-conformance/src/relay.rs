@@ -125,16 +125,30 @@ impl Relay {
 
     /// Sends all commands of `txn` again, the latest first.
     pub(crate) fn repeat(&self, txn: TxnId) {
-        self.repeat_some(txn, |_| true);
+        self.repeat_some(txn, Some);
     }
 
-    /// The same for the commands of some steps.
-    pub(crate) fn repeat_some(&self, txn: TxnId, is_wanted: fn(Option<Step>) -> bool) {
+    /// Asks for the vote on `txn` again, with this work.
+    pub(crate) fn ask_again(&self, txn: TxnId, work: &str) {
+        self.repeat_some(txn, |mut command| {
+            let v1::request::Kind::CanCommit(asked) = command.request.as_mut()?.kind.as_mut()?
+            else {
+                return None;
+            };
+            asked.payload = Some(work.to_owned().into_bytes().into());
+            Some(command)
+        });
+    }
+
+    fn repeat_some(
+        &self,
+        txn: TxnId,
+        pick: impl Fn(v1::CoordinatorMessage) -> Option<v1::CoordinatorMessage>,
+    ) {
         self.state.send_modify(|state| {
             let branch = state.branches.get(&txn);
             let commands = branch.into_iter().flat_map(Branch::commands_backwards);
-            let commands = commands.filter(|command| is_wanted(Step::of_command(command)));
-            state.send(commands.collect(), Vec::new());
+            state.send(commands.filter_map(pick).collect(), Vec::new());
         });
     }
 

@@ -49,20 +49,31 @@ pub(crate) async fn none_is_left(trial: &mut Trial) -> Kept {
         }
     }
     let lacks = Promise::CrashVoting.missing_key(&trial.subject, trial.relay.is_copy());
-    match trial.subject.service && lacks.is_none() {
-        true => late_prepare(trial, &line, before).await,
-        false => Ok(()),
+    if trial.subject.service && lacks.is_none() {
+        for is_refused in [false, true] {
+            late_prepare(trial, &line, before, is_refused).await?;
+        }
     }
+    Ok(())
 }
 
 /// The adapter keeps a late `prepare` from its service. One whose journal is put back does not, like a former holder.
-async fn late_prepare(trial: &mut Trial, line: &str, before: u64) -> Kept {
+/// After a refusal, the late request has work that can succeed, as if the stock had been refilled meanwhile.
+async fn late_prepare(trial: &mut Trial, line: &str, before: u64, is_refused: bool) -> Kept {
     trial.done.clear();
     trial.save_journal().await?;
     let (txn, number, work) = (draw_txn(), trial.number(), trial.subject.add.clone());
-    let asked = trial.send(txn, &work, &number, Mode::TwoPhase, Some(Step::CanCommit));
-    trial.reach(&asked, Step::CanCommit).await?;
-    trial.abort(&asked).await?;
+    let asked = if is_refused {
+        let asked = trial.send(txn, &trial.subject.refuse, &number, Mode::TwoPhase, None);
+        trial.wait_ended(txn, &number).await?;
+        trial.note(format!("{number}: the service refused `prepare`"));
+        asked
+    } else {
+        let asked = trial.send(txn, &work, &number, Mode::TwoPhase, Some(Step::CanCommit));
+        trial.reach(&asked, Step::CanCommit).await?;
+        trial.abort(&asked).await?;
+        asked
+    };
     let open = format!("calls=$({OPEN_CALLS}) && echo \"$calls\" | grep {txn} | wc -l");
     wait_for(trial, &open, 0).await?;
     // Another abort would release the reservation before it is counted.
@@ -71,9 +82,7 @@ async fn late_prepare(trial: &mut Trial, line: &str, before: u64) -> Kept {
     trial.start_participant().await?;
     // This waits until the service has started.
     trial.add(&number).await?;
-    trial
-        .relay
-        .repeat_some(txn, |step| step == Some(Step::CanCommit));
+    trial.relay.ask_again(txn, &work.replace("{id}", &number));
     trial.vote(&asked).await?;
     trial.note(format!("{number}: the service got `prepare` after `abort`"));
     let after = trial.read_number(line).await?;

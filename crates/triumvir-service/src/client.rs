@@ -36,10 +36,8 @@ impl Call {
 pub(crate) enum Answer {
     /// Yes, or done. With the result, unless it is too large.
     Done(Option<Bytes>),
-    /// No, and the service has no reservation.
+    /// No, or an error that no retry cures. Another copy of the request may still reserve, even one that a gateway has made.
     No(Refusal),
-    /// An error that no repetition cures. The service may have a reservation.
-    Rejected(Refusal),
     /// The service is still at it.
     Busy,
     /// Everything else, also if there was no answer.

@@ -222,11 +222,11 @@ fn failure(status: &Status) -> Answer {
     let message = text(status.message().as_bytes());
     let refusal = |word| Refusal::new(word, &message);
     let arrived = match status.code() {
-        Code::InvalidArgument => return Answer::Rejected(refusal("invalid-argument")),
-        Code::NotFound => return Answer::Rejected(refusal("not-found")),
-        Code::AlreadyExists => return Answer::Rejected(refusal("already-exists")),
-        Code::FailedPrecondition => return Answer::Rejected(refusal("failed-precondition")),
-        Code::Aborted => return Answer::Rejected(refusal("aborted").retryable()),
+        Code::InvalidArgument => return Answer::No(refusal("invalid-argument")),
+        Code::NotFound => return Answer::No(refusal("not-found")),
+        Code::AlreadyExists => return Answer::No(refusal("already-exists")),
+        Code::FailedPrecondition => return Answer::No(refusal("failed-precondition")),
+        Code::Aborted => return Answer::No(refusal("aborted").retryable()),
         // A proxy or the server's library sends these, while the service may still be at it.
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Arrived::Perhaps,
         _ => Arrived::Yes,

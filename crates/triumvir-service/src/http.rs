@@ -40,6 +40,15 @@ pub(crate) async fn ask(
 
 async fn read(response: Response<reqwest::Body>) -> Answer {
     let status = response.status();
+    // The draft for `Idempotency-Key` prescribes such a 409 for a retry while the first request is still running.
+    let kind = response
+        .headers()
+        .get(CONTENT_TYPE)
+        .map(HeaderValue::as_bytes);
+    let is_problem = kind.is_some_and(|kind| {
+        kind.to_ascii_lowercase()
+            .starts_with(b"application/problem+json")
+    });
     let body = Limited::new(response.into_body(), limits::PAYLOAD_BYTES_MAX);
     let body = match body.collect().await {
         Ok(body) => Some(body.to_bytes()),
@@ -54,7 +63,7 @@ async fn read(response: Response<reqwest::Body>) -> Answer {
     match status {
         StatusCode::ACCEPTED => Answer::Busy,
         status if status.is_success() => Answer::Done(body),
-        StatusCode::CONFLICT => Answer::No(refusal(&body.unwrap_or_default())),
+        StatusCode::CONFLICT if !is_problem => Answer::No(refusal(&body.unwrap_or_default())),
         status => Answer::Failed {
             why: format!(
                 "the service answered {status}: {}",

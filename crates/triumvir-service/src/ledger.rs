@@ -58,7 +58,7 @@ impl Ledger {
     }
 
     /// Whether the journal is in a database.
-    pub(crate) fn has_copies(&self) -> bool {
+    fn has_copies(&self) -> bool {
         self.journal.has_tables()
     }
 

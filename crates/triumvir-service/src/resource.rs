@@ -92,10 +92,12 @@ impl Service {
 enum Next {
     /// The decision of the cluster.
     Decision,
-    /// Nothing: the service has no reservation.
+    /// Nothing: no call has left the adapter.
     Nothing,
     /// `abort`: the service may have a reservation that nobody needs.
     Release,
+    /// `abort`, after the service has said no. Refusals can be many, so the ledger then forgets the transaction.
+    Refused,
 }
 
 impl Shared {
@@ -125,14 +127,14 @@ impl Shared {
     ) {
         let attempts = self.prepare(txn, &request, vote);
         match self.open.run(txn, Call::Prepare, attempts).await {
-            Some(Next::Decision) => {}
-            Some(Next::Release) => self.release(txn).await,
-            Some(Next::Nothing) => {
-                self.stages.set(txn, Stage::Over);
-                durable(self.ledger.refused(txn).await).await;
-            }
-            None => self.released(txn).await,
+            Some(Next::Decision) => return,
+            Some(Next::Release) => return self.release(txn).await,
+            None => return self.released(txn).await,
+            Some(Next::Refused) => self.abort_unvoted(txn).await,
+            Some(Next::Nothing) => {}
         }
+        self.stages.set(txn, Stage::Over);
+        durable(self.ledger.refused(txn).await).await;
     }
 
     /// Calls `prepare` until the service answers yes or no. If nobody waits for the vote any more, any answer is
@@ -145,8 +147,6 @@ impl Shared {
     ) -> Next {
         // Without a caller, this continues calls from before a restart.
         let (mut may_have_arrived, mut vote) = (vote.is_none(), vote);
-        // The call of a former holder may still come. `abort` tells the service to refuse it.
-        let may_come_late = vote.is_none() && self.ledger.has_copies();
         let (began, mut pauses) = (Instant::now(), pauses());
         loop {
             let has_answered = match self.call(txn, Call::Prepare, Some(request)).await {
@@ -159,14 +159,9 @@ impl Shared {
                         false => Next::Release,
                     };
                 }
-                Answer::No(_) if may_come_late => return Next::Release,
                 Answer::No(refusal) => {
                     vote.take().map(|vote| vote.send(Err(refusal)));
-                    return Next::Nothing;
-                }
-                Answer::Rejected(refusal) => {
-                    vote.take().map(|vote| vote.send(Err(refusal)));
-                    return Next::Release;
+                    return Next::Refused;
                 }
                 Answer::Busy => {
                     may_have_arrived = true;
@@ -203,10 +198,14 @@ impl Shared {
     }
 
     /// Tells the service to abort. This participant has voted NO, or not at all.
-    async fn release(&self, txn: TxnId) {
+    async fn abort_unvoted(&self, txn: TxnId) {
         self.stages.set(txn, Stage::Releasing);
         durable(self.ledger.abort(txn).await).await;
         self.insist(txn, Call::Abort).await;
+    }
+
+    async fn release(&self, txn: TxnId) {
+        self.abort_unvoted(txn).await;
         self.released(txn).await;
     }
 
@@ -228,7 +227,7 @@ impl Shared {
                 Answer::Done(_) => return,
                 Answer::Busy => None,
                 Answer::Failed { why, arrived } => Some((why, arrived)),
-                Answer::No(refusal) | Answer::Rejected(refusal) => {
+                Answer::No(refusal) => {
                     let why = format!("it may not refuse, but it did: {refusal}");
                     Some((why, Arrived::Yes))
                 }

@@ -25,12 +25,13 @@ def prepare(database, txn, request):
         return 409, {"word": "malformed", "text": "account and amount are needed", "retryable": False}
     known = database.execute("select state from payments where txn = ?", [txn]).fetchone()
     if known == ("released",):
-        return 409, {"word": "late", "text": "the transaction is aborted", "retryable": False}
+        return 409, {"word": "late", "text": "the payment was refused or released", "retryable": False}
     if known:
         return 200, {}  # The call was repeated.
     spent = "select coalesce(sum(amount), 0) from payments where account = ? and state != 'released'"
     left = LIMIT - database.execute(spent, [account]).fetchone()[0]
     if amount > left:
+        abort(database, txn, None)  # Stores the refusal, so that a delayed copy of this request is refused, too.
         return 409, {"word": "no-money", "text": f"{account} has only {left}", "retryable": False}
     database.execute("insert into payments values (?, ?, ?, 'reserved')", [txn, account, amount])
     return 200, {"left": left - amount}

@@ -28,6 +28,26 @@ async fn results_and_refusals_come_back_to_the_client() -> anyhow::Result<()> {
     till.check(txn, true).await
 }
 
+/// Proves: `abort` follows a refusal, because a request that a gateway has left unanswered may still reserve.
+#[tokio::test(flavor = "multi_thread")]
+async fn abort_follows_the_refusal_of_a_retry() -> anyhow::Result<()> {
+    let service = Service::start(&["gateway"], SECRET).await?;
+    let mut till = Till::open_with(Setup::no_timeouts(), service).await?;
+    let txn = draw_txn();
+    ensure!(till.order(txn, 1000).commit().await.is_err());
+    till.check(txn, false).await
+}
+
+/// Proves: a 409 with a problem document is no vote, so `prepare` is retried.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_problem_document_is_no_vote() -> anyhow::Result<()> {
+    let service = Service::start(&["problem"], SECRET).await?;
+    let mut till = Till::open_with(Setup::no_timeouts(), service).await?;
+    let txn = draw_txn();
+    till.order(txn, 20).commit().await?;
+    till.check(txn, true).await
+}
+
 /// Proves: a service may answer 202 to every call until it has done it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_may_take_its_time() -> anyhow::Result<()> {

@@ -77,3 +77,15 @@ async fn adapter_killed_before_its_vote_is_forced() -> anyhow::Result<()> {
     ensure!(cause.is_retryable(), "{cause:?}");
     till.check(txn, false).await
 }
+
+/// Proves: `abort` follows a refusal after a restart, because a `prepare` from before the crash may still reserve.
+#[tokio::test(flavor = "multi_thread")]
+async fn abort_follows_a_refusal_after_a_restart() -> anyhow::Result<()> {
+    let setup = Setup::no_timeouts().failpoints(adapter(), "service::before-call=return(kill)");
+    let (mut till, txn) = (Till::open(setup).await?, draw_txn());
+    let asked = tokio::spawn(till.order(txn, 1000).commit());
+    till.system.wait_killed(&adapter()).await?;
+    till.system.restart_missing().await?;
+    ensure!(asked.await?.is_err());
+    till.check(txn, false).await
+}

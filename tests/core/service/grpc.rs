@@ -170,10 +170,9 @@ async fn each_call_has_a_deadline_a_signature_and_the_span_of_the_client() -> an
 async fn each_status_has_its_stated_meaning() -> anyhow::Result<()> {
     let (service, address) = Scripted::start()?;
     let system = System::start_with(setup(format!("grpc://{address}"))).await?;
-    assert_eq!(
-        aborted(&system, draw_txn(), json!("no")).await?.word(),
-        "sold-out"
-    );
+    let txn = draw_txn();
+    assert_eq!(aborted(&system, txn, json!("no")).await?.word(), "sold-out");
+    service.wait_ended(txn, "abort").await?;
     for number in 1..=16 {
         let (txn, script) = (draw_txn(), json!({"first": number}));
         let word = match Code::from(number) {

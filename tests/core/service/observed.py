@@ -3,7 +3,8 @@
 With the argument `slow`, each call is first answered with 202. With the names of calls, these are answered with 500. With
 `once`, the first `prepare` is answered with 500, and the next one hangs. With `zip`, answers are compressed if the client
 does not refuse that. With `user`, only calls of ann with the password `p@ss` are accepted. With `bearer`, only those
-with the token `open-sesame` are.
+with the token `open-sesame` are. With `gateway`, the first `prepare` is answered with 504, and with `problem`, it gets a
+409 with a problem document.
 
 Fails if a repeated call has another key than before, or two calls have the same.
 """
@@ -19,6 +20,8 @@ import payments
 IS_SLOW = sys.argv[2:] == ["slow"]
 USER = "Basic " + base64.b64encode(b"ann:p@ss").decode()
 FAILING = sys.argv[2:]
+PROBLEM = {"title": "A request is outstanding for this Idempotency-Key"}
+FIRST = {"gateway": (504, {}), "problem": (409, PROBLEM)}.get("".join(FAILING))
 REQUEST = threading.local()
 
 
@@ -32,6 +35,8 @@ def observed(name, run):
             status, answer = 202, {}
         elif name in FAILING:
             status, answer = 500, {}
+        elif name == "prepare" and FIRST and not database.execute(before, [txn, name]).fetchone():
+            status, answer = FIRST
         elif name == "prepare" and "once" in FAILING:
             if database.execute(before, [txn, name]).fetchone():
                 time.sleep(60)
@@ -54,6 +59,11 @@ class Observed(payments.Payments):
         super().do_POST()
 
     def answer(self, status, answer):
+        if answer is PROBLEM:
+            self.send_response(status)
+            self.send_header("content-type", "application/problem+json; charset=utf-8")
+            self.end_headers()
+            return self.wfile.write(payments.json.dumps(answer).encode())
         if "zip" not in FAILING or self.command == "GET" or self.headers["Accept-Encoding"] == "identity":
             return super().answer(status, answer)
         self.send_response(status)
