@@ -5,6 +5,7 @@ mod decide;
 mod kept;
 mod pipes;
 mod steps;
+mod unanswered;
 
 use std::path::Path;
 use std::time::Duration;

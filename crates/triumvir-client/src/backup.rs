@@ -63,16 +63,12 @@ impl Client {
     ///
     /// No replica answered in time.
     pub async fn report_backup(&self) -> Result<(), Failure> {
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| async move {
-                let request = timed(v1::ReportBackupRequest {}, time);
-                or_default(ClusterClient::new(channel).report_backup(request).await)
-            },
-        );
-        answer.await.map(drop).map_err(CallError::into_read_failure)
+        let send = |link, request| async move {
+            or_default(ClusterClient::new(link).report_backup(request).await)
+        };
+        self.change(v1::ReportBackupRequest {}, send)
+            .await
+            .map(drop)
     }
 
     /// After a restore: what `action` asks for, or the transactions that only a person can decide.
@@ -89,15 +85,10 @@ impl Client {
             action,
             because: because.to_owned(),
         };
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move { ClusterClient::new(channel).lost(request).await }
-            },
-        );
-        answer.await.map_err(|error| error.last)
+        let send = |link, request| async move { ClusterClient::new(link).lost(request).await };
+        match request.action {
+            Some(_) => self.change(request, send).await,
+            None => self.read(request, send).await,
+        }
     }
 }

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::{Instant, sleep_until, timeout_at};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 use triumvir_transport::Link;
 use triumvir_wire::status::{CODE_METADATA, LEADER_METADATA};
 use triumvir_wire::{ApiError, Applied, Code, Failure, Reason};
 
+use crate::Client;
 use crate::replicas::{Replica, Replicas};
 use crate::silence::unless_replaced;
+use crate::stub::timed;
 
 /// The maximum time before the deadline that is reserved for the transport of the answer.
 const ANSWER_TRANSPORT_MAX: Duration = Duration::from_millis(250);
@@ -45,6 +47,40 @@ impl CallError {
     /// The failure of a call that only reads.
     pub(crate) fn into_read_failure(self) -> Failure {
         self.last.with_applied(Applied::NotApplied)
+    }
+
+    /// The failure of a call that changes something. The refusal of a retry says nothing about an attempt without an
+    /// answer, and may even be the result of its success.
+    pub(crate) fn into_change_failure(self) -> ApiError {
+        let last = ApiError::from(self.last).because(self.reason);
+        match self.maybe_applied {
+            true => last.with_applied(Applied::Unknown),
+            false => last,
+        }
+    }
+}
+
+impl Client {
+    /// Makes a call that changes nothing, with retries.
+    pub(crate) async fn read<M: Clone, T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        message: M,
+        send: impl Fn(Link, Request<M>) -> F,
+    ) -> Result<T, Failure> {
+        let send = |link, time| send(link, timed(message.clone(), time));
+        let answer = call(self.replicas(), self.deadline(), Code::NoAnswer, send).await;
+        answer.map_err(CallError::into_read_failure)
+    }
+
+    /// Makes a call that changes something, with retries. Its failure says *unknown* if any attempt may have had an effect.
+    pub(crate) async fn change<M: Clone, T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        message: M,
+        send: impl Fn(Link, Request<M>) -> F,
+    ) -> Result<T, Failure> {
+        let send = |link, time| send(link, timed(message.clone(), time));
+        let answer = call(self.replicas(), self.deadline(), Code::NoAnswer, send).await;
+        Ok(answer.map_err(CallError::into_change_failure)?)
     }
 }
 
@@ -119,7 +155,7 @@ where
         };
         tracing::debug!(address = replica.address, %failure, "an attempt failed");
         maybe_earlier = maybe_applied;
-        maybe_applied |= failure.applied != Applied::NotApplied;
+        maybe_applied |= failure.applied != Applied::NotApplied || failure.code == Code::NoAnswer;
         let leader_is_known = choose_next(replicas, &replica, &failure);
         // A participant may be away for long. The caller knows best whether to wait.
         let lasts = matches!(failure.code, Code::ParticipantAway | Code::CannotHold);

@@ -162,22 +162,12 @@ impl Client {
             txn: ids::txn_bytes(txn),
             how: how.to_owned(),
         };
-        let on_timeout = Code::NoAnswer;
-        let answer = call(
-            &self.replicas,
-            self.deadline(),
-            on_timeout,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move {
-                    ParticipantsClient::new(channel)
-                        .report_ended_otherwise(request)
-                        .await
-                }
-            },
-        );
-        answer.await.map_err(|error| error.into_open_question())?;
-        Ok(())
+        let send = |link, request| async move {
+            ParticipantsClient::new(link)
+                .report_ended_otherwise(request)
+                .await
+        };
+        self.change(request, send).await.map(drop)
     }
 
     /// Records in the cluster's log what the operator `by` asks `participant` to do: see `triumvir cluster
@@ -199,21 +189,11 @@ impl Client {
             by: by.to_owned(),
             action: action.to_owned(),
         };
-        let answer = call(
-            &self.replicas,
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move {
-                    ParticipantsClient::new(channel)
-                        .report_action(request)
-                        .await
-                }
-            },
-        );
-        answer.await.map_err(|error| error.into_read_failure())?;
-        Ok(())
+        let send = |link, request| async move {
+            ParticipantsClient::new(link).report_action(request).await
+        };
+        // The adapter passes this failure on to the operator, whose action it then has not begun.
+        self.read(request, send).await.map(drop)
     }
 
     /// The state of a transaction, with its timeline.
@@ -225,16 +205,8 @@ impl Client {
         let request = v1::DescribeRequest {
             txn: ids::txn_bytes(txn),
         };
-        let answer = call(
-            &self.replicas,
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move { transactions(channel).describe(request).await }
-            },
-        );
-        answer.await.map_err(|error| error.into_read_failure())
+        let send = |link, request| async move { transactions(link).describe(request).await };
+        self.read(request, send).await
     }
 
     /// Lists transactions in progress, and with `ended` also ended transactions, oldest first.
@@ -292,16 +264,8 @@ impl Client {
     }
 
     async fn list_as(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Failure> {
-        let answer = call(
-            &self.replicas,
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move { transactions(channel).list(request).await }
-            },
-        );
-        answer.await.map_err(|error| error.into_read_failure())
+        let send = |link, request| async move { transactions(link).list(request).await };
+        self.read(request, send).await
     }
 
     /// A stream of all outcomes from now on. If the connection breaks, it continues at another
@@ -346,7 +310,8 @@ impl Client {
     pub async fn inject(&self, address: &str, request: v1::InjectRequest) -> Result<(), Failure> {
         let mut client = ChaosClient::new(self.process(address)?);
         let request = timed(request, self.timeout);
-        answered(timeout(self.timeout, client.inject(request)).await).map(drop)
+        let answer = timeout(self.timeout, client.inject(request)).await;
+        answered(Ok(answer.map_err(|_| Code::OutcomeUnknown)?)).map(drop)
     }
 
     /// A connection to any process of the cluster.

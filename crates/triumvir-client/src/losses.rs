@@ -3,11 +3,9 @@
 use tonic::Response;
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::journals_client::JournalsClient;
-use triumvir_wire::{Code, Failure, v1};
+use triumvir_wire::{Failure, v1};
 
 use crate::Client;
-use crate::call::{CallError, call};
-use crate::stub::timed;
 
 impl Client {
     /// Records that a participant's store may have lost commits. The adapter of a database calls this. Returns false if
@@ -21,17 +19,10 @@ impl Client {
             cluster: cluster.to_owned(),
             loss: Some(loss),
         };
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move { or_default(ClusterClient::new(channel).report_loss(request).await) }
-            },
-        );
-        let answer = answer.await.map_err(CallError::into_open_question)?;
-        Ok(answer.recorded)
+        let send = |link, request| async move {
+            or_default(ClusterClient::new(link).report_loss(request).await)
+        };
+        Ok(self.change(request, send).await?.recorded)
     }
 
     /// Stops showing the commits that the store of `participant` may have lost. Returns them, if there were any.
@@ -48,16 +39,9 @@ impl Client {
             participant: participant.to_owned(),
             because: because.to_owned(),
         };
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move { ClusterClient::new(channel).acknowledge_loss(request).await }
-            },
-        );
-        Ok(answer.await.map_err(|error| error.last)?.loss)
+        let send =
+            |link, request| async move { ClusterClient::new(link).acknowledge_loss(request).await };
+        Ok(self.change(request, send).await?.loss)
     }
 
     /// Has a copy of a participant inspect or repair its journal. This is what `triumvir journal` calls.
@@ -70,16 +54,11 @@ impl Client {
         &self,
         order: v1::JournalOrder,
     ) -> Result<v1::JournalAnswer, Failure> {
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(order.clone(), time);
-                async move { JournalsClient::new(channel).order(request).await }
-            },
-        );
-        answer.await.map_err(|error| error.last)
+        let send = |link, request| async move { JournalsClient::new(link).order(request).await };
+        match order.action() {
+            v1::JournalAction::Inspect | v1::JournalAction::List => self.read(order, send).await,
+            _ => self.change(order, send).await,
+        }
     }
 }
 

@@ -73,17 +73,8 @@ impl Client {
     ///
     /// The cluster did not answer.
     pub async fn audit(&self) -> Result<Vec<v1::AuditEntry>, Failure> {
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(v1::AuditRequest {}, time);
-                async move { ClusterClient::new(channel).audit(request).await }
-            },
-        );
-        let response = answer.await.map_err(|error| error.into_read_failure())?;
-        Ok(response.entries)
+        let send = |link, request| async move { ClusterClient::new(link).audit(request).await };
+        Ok(self.read(v1::AuditRequest {}, send).await?.entries)
     }
 
     async fn change_members<F>(

@@ -1,16 +1,12 @@
 //! Calls about outside resources, at which the application prepares and commits by itself. docs/use/outside.md says what
 //! a caller must do.
 
-use std::time::Duration;
-
 use tonic::{Request, Response, Status};
 use triumvir_transport::Link;
 use triumvir_wire::v1::outside_client::OutsideClient;
-use triumvir_wire::{Applied, Code, Failure, limits, v1};
+use triumvir_wire::{Failure, limits, v1};
 
 use crate::Client;
-use crate::call::call;
-use crate::stub::timed;
 
 /// The gRPC service `Outside`. Each call is idempotent, and is retried at the leader until the client's timeout.
 #[derive(Clone, Copy, Debug)]
@@ -114,15 +110,13 @@ impl Outside<'_> {
         message: M,
         send: impl Fn(Stub, Request<M>) -> F,
     ) -> Result<T, Failure> {
-        let send = |channel, time: Duration| {
-            let stub = Stub::new(channel).max_decoding_message_size(limits::RESPONSE_BYTES_MAX);
-            send(stub, timed(message.clone(), time))
+        let send = |link, request| {
+            send(
+                Stub::new(link).max_decoding_message_size(limits::RESPONSE_BYTES_MAX),
+                request,
+            )
         };
-        let answer = call(self.0.replicas(), self.0.deadline(), Code::NoAnswer, send).await;
-        answer.map_err(|error| match error.maybe_applied {
-            true => error.last.with_applied(Applied::Unknown),
-            false => error.last,
-        })
+        self.0.change(message, send).await
     }
 }
 

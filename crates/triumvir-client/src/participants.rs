@@ -2,11 +2,9 @@
 
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::remove_participant_request::Who;
-use triumvir_wire::{Applied, Code, Failure, v1};
+use triumvir_wire::{Failure, v1};
 
 use crate::Client;
-use crate::call::{CallError, call};
-use crate::stub::timed;
 
 /// A participant, by name or by id.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,8 +25,15 @@ impl Client {
         &self,
         participant: ParticipantRef,
     ) -> Result<v1::RemoveParticipantResponse, Failure> {
-        let answer = self.request_removal(participant, false).await;
-        answer.map_err(CallError::into_read_failure)
+        let who = Some(match participant {
+            ParticipantRef::Name(name) => Who::Name(name),
+            ParticipantRef::Id(id) => Who::Participant(id),
+        });
+        let request = v1::RemoveParticipantRequest { who, force: false };
+        let send = |link, request| async move {
+            ClusterClient::new(link).remove_participant(request).await
+        };
+        self.read(request, send).await
     }
 
     /// Removes the participant `id` for good. Transactions no longer wait for it, its name is free,
@@ -44,11 +49,14 @@ impl Client {
         &self,
         id: u32,
     ) -> Result<v1::RemoveParticipantResponse, Failure> {
-        let answer = self.request_removal(ParticipantRef::Id(id), true).await;
-        answer.map_err(|error| match error.maybe_applied {
-            true => error.last.with_applied(Applied::Unknown),
-            false => error.last,
-        })
+        let request = v1::RemoveParticipantRequest {
+            who: Some(Who::Participant(id)),
+            force: true,
+        };
+        let send = |link, request| async move {
+            ClusterClient::new(link).remove_participant(request).await
+        };
+        self.change(request, send).await
     }
 
     /// Lets the participant `name` refuse new transactions, or accept them again if `drained` is false. If it is away,
@@ -62,47 +70,9 @@ impl Client {
             name: name.to_owned(),
             drained,
         };
-        let answer = call(
-            self.replicas(),
-            self.deadline(),
-            Code::NoAnswer,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move { ClusterClient::new(channel).drain_participant(request).await }
-            },
-        );
-        let response: v1::DrainParticipantResponse = answer.await.map_err(|error| error.last)?;
-        Ok(response.recorded)
-    }
-
-    async fn request_removal(
-        &self,
-        participant: ParticipantRef,
-        force: bool,
-    ) -> Result<v1::RemoveParticipantResponse, CallError> {
-        let who = Some(match participant {
-            ParticipantRef::Name(name) => Who::Name(name),
-            ParticipantRef::Id(id) => Who::Participant(id),
-        });
-        let request = v1::RemoveParticipantRequest { who, force };
-        // After a timeout it is unknown whether the participant was removed.
-        let on_timeout = match force {
-            true => Code::Transport,
-            false => Code::NoAnswer,
+        let send = |link, request| async move {
+            ClusterClient::new(link).drain_participant(request).await
         };
-        call(
-            self.replicas(),
-            self.deadline(),
-            on_timeout,
-            |channel, time| {
-                let request = timed(request.clone(), time);
-                async move {
-                    ClusterClient::new(channel)
-                        .remove_participant(request)
-                        .await
-                }
-            },
-        )
-        .await
+        Ok(self.change(request, send).await?.recorded)
     }
 }

@@ -21,7 +21,7 @@ use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::sagas_client::SagasClient;
 use triumvir_wire::v1::{self, SagaDescription};
 use triumvir_wire::versions::DEPLOY_LEVEL;
-use triumvir_wire::{ApiError, Applied, Code, Failure, ids, limits};
+use triumvir_wire::{ApiError, Code, Failure, ids, limits};
 
 pub use self::operators::{ListSagasRequest, SagaSkip};
 pub use self::plan::{SagaPlan, SagaStep};
@@ -302,6 +302,9 @@ impl<'a> Sagas<'a> {
             forget,
         };
         let send = |mut stub: Stub, request| async move { stub.plans(request).await };
+        if forget {
+            return Ok(self.change(request, send).await?.plans);
+        }
         let answer = self
             .call(request, Duration::ZERO, Code::NoAnswer, send)
             .await;
@@ -417,13 +420,7 @@ impl<'a> Sagas<'a> {
         let answer = self
             .call(message, Duration::ZERO, Code::SagaUnanswered, send)
             .await;
-        answer.map_err(|error| {
-            let last = ApiError::from(error.last).because(error.reason);
-            match error.maybe_applied && last.is_retryable() {
-                true => last.with_applied(Applied::Unknown),
-                false => last,
-            }
-        })
+        answer.map_err(CallError::into_change_failure)
     }
 
     /// A call for which the cluster may `wait` beyond the client's timeout.

@@ -134,11 +134,14 @@ impl From<triumvir_client::Failure> for Failure {
             (Applied::NotApplied, _) => Exit::Refused,
         };
         let title = code.title();
-        let message = match failure.detail.as_str() {
+        let mut message = match failure.detail.as_str() {
             "" => title.to_owned(),
             detail if detail == title => title.to_owned(),
             detail => format!("{title}: {detail}"),
         };
+        if failure.applied == Applied::Unknown && code.applied() != Applied::Unknown {
+            message = format!("{}. The last error: {message}", failure.applied.sentence());
+        }
         let mut next = code.next().to_owned();
         // `NoLeader` means that the leader cannot be reached, so its address does not help.
         let name_leader = code.is_retryable() && code != Code::NoLeader;

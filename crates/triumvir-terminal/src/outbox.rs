@@ -6,7 +6,7 @@ use triumvir_client::Link;
 use triumvir_wire::limits::RESPONSE_BYTES_MAX;
 use triumvir_wire::v1::outbox_client::OutboxClient;
 use triumvir_wire::v1::{self, OutboxDestination, OutboxRow};
-use triumvir_wire::{Code, Failure};
+use triumvir_wire::{Applied, Code, Failure};
 
 use crate::view;
 
@@ -90,8 +90,11 @@ impl Holder {
         request.resume = Some(String::new());
         loop {
             let answer = self.client.repair(self.timed(request.clone())).await;
-            let answer = answer.map_err(|status| Failure::from_status(&status))?;
-            let answer = answer.into_inner();
+            let answer = match answer.map_err(|status| Failure::from_status(&status)) {
+                // The earlier calls have changed some of the rows.
+                Err(failure) if rows > 0 => return Err(failure.with_applied(Applied::Unknown)),
+                answer => answer?.into_inner(),
+            };
             (rows, spared) = (rows + answer.rows, spared + answer.spared);
             if answer.resume.is_empty() {
                 return Ok((rows, spared));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tokio::time::sleep;
-use triumvir_client::Code;
+use triumvir_client::{Applied, Code};
 use triumvir_wire::v1;
 use triumvir_wire::v1::maintenance_client::MaintenanceClient;
 
@@ -114,7 +114,9 @@ async fn record(name: &str, drained: bool, globals: &Globals) -> anyhow::Result<
     let client = super::client(globals)?;
     match client.drain_participant(name, drained).await {
         Ok(recorded) => Ok(recorded),
-        Err(failure) if failure.code == Code::UnknownParticipant => {
+        Err(failure)
+            if failure.code == Code::UnknownParticipant || failure.applied == Applied::Unknown =>
+        {
             Err(Failure::from(failure).into())
         }
         // Perhaps the replicas have an older version. The participant reports the action to one of them, or refuses.

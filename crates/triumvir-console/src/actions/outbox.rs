@@ -72,7 +72,7 @@ impl Repair {
             true => (
                 Tone::Bad,
                 "Drop",
-                "A dropped message is deleted and never delivered. That cannot be taken back.",
+                "A dropped message is deleted for good, and not sent again. An earlier attempt may have delivered it.",
             ),
             false if matches!(self.rows, Rows::One(_, "sent")) => {
                 (Tone::Wait, "Resend", "Its messages arrive a second time.")

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use futures::future::join_all;
 use redb::TableDefinition;
-use triumvir_client::{ApiError, Code, Reason, SagaSignal, State as TxnState};
+use triumvir_client::{ApiError, Applied, Code, Reason, SagaSignal, State as TxnState};
 use triumvir_participant::Write;
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
 
@@ -116,7 +116,7 @@ impl<T: Table> Relay<T> {
         // A start without an answer may hold, and its row would stay.
         let is_unsure = failure
             .as_ref()
-            .is_some_and(|one| one.code != Code::TooManySagas);
+            .is_some_and(|one| one.code != Code::TooManySagas || one.applied == Applied::Unknown);
         let ended = match started.is_empty() || is_unsure {
             true => Err(None),
             false => {
@@ -180,6 +180,7 @@ impl<T: Table> Relay<T> {
         for ((row, _), answer) in calls.iter().zip(answers) {
             match answer.map_err(Into::into) {
                 Ok(_) => done.push(*row),
+                Err(failure) if failure.applied == Applied::Unknown => worst = Some(failure),
                 Err(failure) if TOO_EARLY.contains(&failure.reason) => self.held.postpone(row),
                 Err(failure) if OF_THE_ROW.contains(&failure.code) => {
                     self.held.refuse(row, &failure.detail);

@@ -100,8 +100,8 @@ table! {
         majority of the replicas runs and that they reach each other";
     /// The deadline passed, or the leader was lost, before the outcome was known.
     OutcomeUnknown = "TV0002", DeadlineExceeded, Unknown, repeat,
-        "the outcome is not known", "retry the commit with the same id and content: it returns the \
-        outcome and applies nothing twice";
+        "the outcome is not known", "retry the same call, and a commit with the same id and content: \
+        that applies nothing twice";
     /// The id belongs to a transaction with other content.
     IdInUse = "TV0003", AlreadyExists, NotApplied, stop,
         "the transaction id is in use by a different transaction",

@@ -45,9 +45,13 @@ impl Failure {
         }
     }
 
-    /// Overrides whether the transaction was applied.
+    /// Overrides whether the transaction was applied. [`Code::NoAnswer`] says that the call changes nothing, so
+    /// [`Code::OutcomeUnknown`] takes its place if that is unknown.
     #[must_use]
-    pub fn with_applied(self, applied: Applied) -> Self {
+    pub fn with_applied(mut self, applied: Applied) -> Self {
+        if (self.code, applied) == (Code::NoAnswer, Applied::Unknown) {
+            self.code = Code::OutcomeUnknown;
+        }
         Self { applied, ..self }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use triumvir_client::Client;
+use triumvir_client::{Client, Code};
 use triumvir_wire::v1::{self, JournalAction};
 
 use self::lost::Report;
@@ -321,12 +321,13 @@ fn order(name: &str, action: JournalAction) -> v1::JournalOrder {
 
 async fn ask(client: &Client, order: v1::JournalOrder) -> Result<v1::JournalAnswer, Failure> {
     let name = view::plain(&order.participant);
-    let answer = client.order_journal(order).await?;
-    match answer.refusal.as_str() {
-        "" => Ok(answer),
-        why => Err(Failure::new(Exit::Refused, format!("{name}: {why}"))
-            .next("`triumvir cluster status` shows what is wrong with which copy")),
-    }
+    let failure = match client.order_journal(order).await {
+        Ok(answer) if answer.refusal.is_empty() => return Ok(answer),
+        Ok(answer) => Failure::new(Exit::Refused, format!("{name}: {}", answer.refusal)),
+        Err(failure) if failure.code == Code::RestoreUndecided => failure.into(),
+        Err(failure) => return Err(failure.into()),
+    };
+    Err(failure.next("`triumvir cluster status` shows what is wrong with which copy"))
 }
 
 async fn leader_status(client: &Client) -> Option<v1::StatusResponse> {

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use triumvir_terminal::outbox::{self as say, Holder};
-use triumvir_wire::{Code, v1};
+use triumvir_wire::{Applied, Code, v1};
 
 use super::Place;
 use crate::command::prepared::{at_participant, connect};
@@ -104,7 +104,10 @@ impl Places {
         let (mut rows, mut spared) = self.own.repair(request.clone()).await?;
         request.filter = Some(only_relayed(request.filter.take()));
         for adapter in self.adapters.iter_mut().filter(|_| request.all) {
-            let more = adapter.repair(request.clone()).await?;
+            let more = match adapter.repair(request.clone()).await {
+                Err(failure) if rows > 0 => Err(failure.with_applied(Applied::Unknown)),
+                more => more,
+            }?;
             (rows, spared) = (rows + more.0, spared + more.1);
         }
         Ok((rows, spared))

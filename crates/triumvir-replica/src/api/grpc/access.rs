@@ -205,7 +205,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::RevokeRequest>,
     ) -> Result<Response<v1::RevokeResponse>, Status> {
-        let call = self.call(&request, Code::NoAnswer);
+        let call = self.call(&request, Code::OutcomeUnknown);
         self.answer(self.change(call, request.into_inner()).await)
     }
 
@@ -213,7 +213,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::LogOutRequest>,
     ) -> Result<Response<v1::LogOutResponse>, Status> {
-        let call = self.call(&request, Code::NoAnswer);
+        let call = self.call(&request, Code::OutcomeUnknown);
         self.answer(self.end_sessions(call, request.into_inner()).await)
     }
 

@@ -172,7 +172,7 @@ impl Cluster for ClusterService {
         request: Request<v1::RemoveParticipantRequest>,
     ) -> Result<Response<v1::RemoveParticipantResponse>, Status> {
         let default = self.shared.config.call_timeout;
-        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let call = Call::new(request.metadata(), default, Code::OutcomeUnknown);
         let answer =
             participant_removal::remove_participant(&self.shared, call, request.into_inner()).await;
         answer
@@ -185,7 +185,7 @@ impl Cluster for ClusterService {
         request: Request<v1::DrainParticipantRequest>,
     ) -> Result<Response<v1::DrainParticipantResponse>, Status> {
         let default = self.shared.config.call_timeout;
-        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let call = Call::new(request.metadata(), default, Code::OutcomeUnknown);
         let answer = drain::drain_participant(&self.shared, call, request.into_inner()).await;
         answer
             .map(Response::new)
@@ -197,7 +197,7 @@ impl Cluster for ClusterService {
         request: Request<v1::ReportLossRequest>,
     ) -> Result<Response<v1::ReportLossResponse>, Status> {
         let default = self.shared.config.call_timeout;
-        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let call = Call::new(request.metadata(), default, Code::OutcomeUnknown);
         let answer = losses::report(&self.shared, call, request.into_inner()).await;
         answer
             .map(Response::new)
@@ -209,7 +209,7 @@ impl Cluster for ClusterService {
         request: Request<v1::AcknowledgeLossRequest>,
     ) -> Result<Response<v1::AcknowledgeLossResponse>, Status> {
         let default = self.shared.config.call_timeout;
-        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let call = Call::new(request.metadata(), default, Code::OutcomeUnknown);
         let answer = losses::acknowledge(&self.shared, call, request.into_inner()).await;
         answer
             .map(Response::new)
@@ -229,7 +229,7 @@ impl Cluster for ClusterService {
         request: Request<v1::LostRequest>,
     ) -> Result<Response<v1::LostResponse>, Status> {
         let default = self.shared.config.call_timeout;
-        let call = Call::new(request.metadata(), default, Code::NoAnswer);
+        let call = Call::new(request.metadata(), default, Code::OutcomeUnknown);
         let answer = lost::lost(&self.shared, call, request.into_inner()).await;
         answer
             .map(Response::new)

@@ -35,7 +35,7 @@ impl Journals for JournalsService {
         let call = Call::new(
             request.metadata(),
             shared.config.call_timeout,
-            Code::NoAnswer,
+            Code::OutcomeUnknown,
         );
         let answer = order(shared, call, request.get_ref()).await;
         answer
@@ -67,7 +67,13 @@ async fn order(
     }
     let local = || async move {
         let input = |reply| Input::Copy(Box::new(CopyCall::Order(order.clone(), reply)));
-        shared.ask(input).await.map(Ok)
+        Some(match shared.ask(input).await? {
+            // Only an error can say that an earlier attempt at this order may have been carried out.
+            answer if action.is_some() && !answer.refusal.is_empty() => {
+                Err(ApiError::new(Code::RestoreUndecided, answer.refusal))
+            }
+            answer => Ok(answer),
+        })
     };
     let remote = |leader: Leader| async move {
         let mut client = JournalsClient::new(leader.channel.clone());

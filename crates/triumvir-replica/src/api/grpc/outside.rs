@@ -20,7 +20,7 @@ impl Outside for Service {
         &self,
         request: Request<v1::ConfirmRequest>,
     ) -> Result<Response<v1::ConfirmResponse>, Status> {
-        let call = self.call(&request, Code::NoAnswer);
+        let call = self.call(&request, Code::OutcomeUnknown);
         self.answer(Self::confirm(self, call, request.into_inner()).await)
     }
 
@@ -28,7 +28,7 @@ impl Outside for Service {
         &self,
         request: Request<v1::ResolveRequest>,
     ) -> Result<Response<v1::ResolveResponse>, Status> {
-        let call = self.call(&request, Code::NoAnswer);
+        let call = self.call(&request, Code::OutcomeUnknown);
         self.answer(Self::resolve(self, call, request.into_inner()).await)
     }
 
@@ -52,7 +52,7 @@ impl Outside for Service {
         &self,
         request: Request<v1::ForgetRequest>,
     ) -> Result<Response<v1::ForgetResponse>, Status> {
-        let call = self.call(&request, Code::NoAnswer);
+        let call = self.call(&request, Code::OutcomeUnknown);
         self.answer(Self::forget(self, call, request.into_inner()).await)
     }
 

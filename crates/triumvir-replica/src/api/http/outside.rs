@@ -104,7 +104,7 @@ pub(super) async fn confirm(
         absent: asked.absent,
         otherwise: asked.otherwise.unwrap_or_default(),
     };
-    let call = api.call(origin, Code::NoAnswer);
+    let call = api.call(origin, Code::OutcomeUnknown);
     api.service.confirm(call, request).await?;
     Ok(Json(StatusCode::OK, json!({})))
 }
@@ -123,7 +123,7 @@ pub(super) async fn resolve(
         decide: asked.decide,
         scan: asked.scan.map(scan).transpose()?,
     };
-    let call = api.call(origin, Code::NoAnswer);
+    let call = api.call(origin, Code::OutcomeUnknown);
     let resolved = api.service.resolve(call, request).await?;
     let words = resolved.verdicts().map(|verdict| match verdict {
         v1::OutsideVerdict::Commit => "commit",
@@ -179,7 +179,7 @@ pub(super) async fn forget(
     path: Name,
 ) -> Result<impl IntoResponse, Problem> {
     let request = v1::ForgetRequest { name: name(path)? };
-    let call = api.call(origin, Code::NoAnswer);
+    let call = api.call(origin, Code::OutcomeUnknown);
     let forgotten = api.service.forget(call, request).await?;
     Ok(Json(StatusCode::OK, json!({ "owed": forgotten.owed })))
 }

@@ -115,7 +115,9 @@ impl Call {
         R: Future<Output = Result<T, Status>>,
     {
         let _open = shared.calls.token();
-        let mut maybe_accepted = false;
+        // A change of a saga that waits for a transaction is retried, too. It has had no effect, so it leaves no doubt.
+        let (mut maybe_accepted, mut has_waited) = (false, false);
+        let changes = self.unanswered != Code::NoAnswer;
         let mut unrecorded = self.action.clone();
         let mut view = shared.view.clone();
         loop {
@@ -143,8 +145,11 @@ impl Call {
                 };
                 match timeout_at(self.deadline, answer).await {
                     Ok(Some(Ok(answer))) => return Ok(answer),
+                    Ok(Some(Err(failure))) if failure.code == Code::SagaUnanswered => {
+                        has_waited = true
+                    }
                     Ok(Some(Err(failure))) => {
-                        maybe_accepted |= retry_or_fail(failure, maybe_accepted)?;
+                        maybe_accepted |= retry_or_fail(failure, maybe_accepted && changes)?;
                     }
                     Ok(None) => maybe_accepted = true,
                     Err(_) => return Err(self.unanswered(true)),
@@ -159,7 +164,7 @@ impl Call {
                         let failure = ApiError::from_status(&status);
                         // A draining leader is about to be replaced: try again.
                         if failure.code != Code::Draining {
-                            maybe_accepted |= retry_or_fail(failure, maybe_accepted)?;
+                            maybe_accepted |= retry_or_fail(failure, maybe_accepted && changes)?;
                         }
                     }
                     Err(_) => return Err(self.unanswered(true)),
@@ -168,7 +173,7 @@ impl Call {
             tokio::select! {
                 _ = view.changed() => {}
                 () = tokio::time::sleep(Shared::RETRY_PAUSE) => {}
-                () = sleep_until(self.deadline) => return Err(self.unanswered(maybe_accepted)),
+                () = sleep_until(self.deadline) => return Err(self.unanswered(maybe_accepted || has_waited)),
             }
         }
     }
@@ -228,8 +233,6 @@ fn retry_or_fail(failure: ApiError, maybe_accepted: bool) -> Result<bool, ApiErr
         | Code::Stopped => Ok(true),
         // Another transaction has the id: this one was never applied and never will be.
         Code::IdInUse => Err(failure),
-        // The log says where the saga is now, whatever an earlier leader has done.
-        Code::UnknownSaga | Code::SagaConflict | Code::TooManySagas => Err(failure),
         // An earlier leader may have committed it before the horizon passed its id.
         Code::IdExpired if maybe_accepted => {
             Err(ApiError::new(Code::OutcomeUnknown, &failure.detail))
@@ -291,8 +294,9 @@ mod tests {
             Applied::NotApplied
         );
         assert_eq!(retry(Code::Busy, true), Ok(true));
-        let unknown = retry(Code::UnknownParticipant, true).unwrap_err();
-        assert_eq!(unknown.applied, Applied::Unknown);
+        for code in [Code::UnknownParticipant, Code::SagaConflict] {
+            assert_eq!(retry(code, true).unwrap_err().applied, Applied::Unknown);
+        }
         let expired = |maybe_accepted| retry(Code::IdExpired, maybe_accepted).unwrap_err().code;
         assert_eq!(expired(false), Code::IdExpired);
         assert_eq!(expired(true), Code::OutcomeUnknown);

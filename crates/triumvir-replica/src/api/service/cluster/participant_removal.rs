@@ -6,7 +6,7 @@ use triumvir_protocol::ParticipantId;
 use triumvir_transport::{Origin, Role};
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::remove_participant_request::Who;
-use triumvir_wire::{ApiError, Applied, Code, WireError, ids, v1};
+use triumvir_wire::{ApiError, Code, WireError, ids, v1};
 
 use crate::api::service::forward::{Call, Leader};
 use crate::state::handle::Shared;
@@ -59,12 +59,7 @@ pub(crate) async fn remove_participant(
         let answer = client.remove_participant(leader.request(request.clone()));
         answer.await.map(Response::into_inner)
     };
-    let answered = call.at_leader(shared, local, remote).await;
-    answered.map_err(|failure| match failure.code {
-        // The record may have been proposed.
-        Code::NoAnswer if force => failure.with_applied(Applied::Unknown),
-        _ => failure,
-    })
+    call.at_leader(shared, local, remote).await
 }
 
 /// A participant may only remove those whose name it has taken over.
