@@ -6,7 +6,7 @@ use std::str::FromStr;
 use triumvir_wire::document::prepared::is_plain;
 use triumvir_wire::sagas;
 
-const SAGA: &str = "saga.";
+pub(crate) const SAGA: &str = "saga.";
 
 /// A value of the column `at`: the name of a broker's participant, or `saga.KIND`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -304,8 +304,13 @@ pub fn next_step(saga: &SagaView) -> Option<&str> {
 
 /// What an erasure does not reach.
 #[doc(hidden)]
-pub const NOT_ERASED: &str = "Its outcome stays. Backups keep its data, and the rows of `triumvir_step` in your databases keep the \
-    results of local steps. docs/run/sagas.md#erase-a-saga says what to do about them, and when the data has left the replicas' files.";
+pub const NOT_ERASED: &str = "Its outcome stays, and so do these copies. The markers of its local steps have its name and \
+    their results: run `UPDATE triumvir_step SET saga = '-', value = 'null' WHERE saga = 'KIND/KEY'` in each database. A row of \
+    an outbox that has not reached it has its own data: `triumvir outbox drop DATABASE --at saga.KIND --key KEY --all` deletes \
+    that. The audit log has its key and the reasons of earlier actions on it, and the list of failed transactions has what \
+    participants have answered to its steps, each until 1,000 later entries. Its parent has its name and result, and earlier \
+    backups have everything. \
+    docs/run/sagas.md#erase-a-saga also says when the data has left the replicas' files.";
 
 /// `attempt 2 at undo charge, by shop-7`.
 #[doc(hidden)]

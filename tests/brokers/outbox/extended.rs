@@ -96,6 +96,34 @@ async fn times_and_kept_rows_in_mysql() -> anyhow::Result<()> {
     rows_wait_for_their_time_and_are_kept(Server::mysql().await?).await
 }
 
+/// Proves: no delivered row outlasts the erasure of its saga, not even one that an earlier release has kept.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_for_sagas_are_not_kept() -> anyhow::Result<()> {
+    let flags = [
+        "--outbox=orders=events,saga.order",
+        "--adapters-outbox-keep=7d",
+    ];
+    let setup = Setup::new().one_replica().hosted(&[ORDERS]);
+    let rig = Rig::start(Server::postgres().await?, setup.replicas_with(&flags)).await?;
+    rig.extend().await?;
+    let rows = [
+        insert("saga.order", r#"{"start": {"key": "0", "input": "Bob"}}"#),
+        "update triumvir_outbox set state = 'sent', sent_at = now()".to_owned(),
+        insert("saga.order", r#"{"start": {"key": "1", "input": "Ann"}}"#),
+        insert(
+            "saga.order",
+            r#"{"signal": {"key": "1", "name": "paid", "value": "IBAN"}}"#,
+        ),
+        message(TO, "k", "kept"),
+    ];
+    rig.sql(&rows.join(";")).await?;
+    rig.wait_rows("sent:1").await?;
+    ensure!(rig.sql("select at from triumvir_outbox").await? == [[EVENTS]]);
+    let saga = rig.system.client.sagas().describe("order/1").await?;
+    ensure!(saga.input == r#""Ann""#, "{saga:?}");
+    Ok(())
+}
+
 /// Proves: among several rows that are due, exactly those stay that an open transaction has locked.
 async fn locked_rows_that_are_due_delay_no_other(server: Server) -> anyhow::Result<()> {
     let partner = Partner::start(["200 OK"; 2]).await?;

@@ -101,7 +101,7 @@ impl<Q: Queries> SqlTable<Q> {
             ..
         } = Self::WORDS;
         const CENTURY: u128 = 100 * 365 * 86_400_000_000;
-        let (name, keep) = (Self::text(at), self.keep.as_micros().min(CENTURY));
+        let (name, keep) = (Self::text(at), self.keep(at).as_micros().min(CENTURY));
         let old = format!(
             "select id from {table} where at = {name} and state = 'sent' and sent_at < {clock} - {before}{keep}{after} \
              order by sent_at limit {IDS_MAX}"

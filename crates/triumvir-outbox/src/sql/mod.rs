@@ -22,6 +22,7 @@ pub use self::definitions::{EXTEND_MYSQL, EXTEND_POSTGRES, MYSQL, POSTGRES};
 use self::words::{
     MYSQL_WORDS, POSTGRES_HIDES, POSTGRES_POLICY, POSTGRES_WORDS, POSTGRES_WRITERS, Words,
 };
+use crate::destination::SAGA;
 use crate::table::{Answer, Created, Entry, Filter, Group, Range, Row, State, Table, Tally};
 
 const OTHERS_MAX: usize = 10;
@@ -85,6 +86,14 @@ impl<Q: Queries> SqlTable<Q> {
             found.push(lack.next("run the statements that `triumvir outbox migration` prints"));
         }
         found
+    }
+
+    /// For how long delivered rows for `at` are kept. Those for sagas are not, because they would outlast an erasure.
+    fn keep(&self, at: &str) -> Duration {
+        match at.starts_with(SAGA) {
+            true => Duration::ZERO,
+            false => self.keep,
+        }
     }
 
     fn text(text: &str) -> String {
@@ -234,7 +243,7 @@ impl<Q: Queries> Table for SqlTable<Q> {
         ids: &[i64],
         created: Created<'_>,
     ) -> Answer<()> {
-        match self.keep.is_zero() || ids.is_empty() || !self.form().await? {
+        match self.keep(at).is_zero() || ids.is_empty() || !self.form().await? {
             true => self.delete(at, states, ids, created).await,
             false => self.keep_sent(at, states, ids, created).await,
         }
