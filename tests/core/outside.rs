@@ -264,6 +264,7 @@ async fn limits_and_bad_requests() -> anyhow::Result<()> {
     let unknown = system.run(&["outside", "forget", "c"]).await?;
     ensure!(unknown.status != Some(0), "{unknown:?}");
     system.run_ok(&["outside", "forget", "a"]).await?;
+    system.wait_finding("outside-heuristic-outcome").await?;
     let listed = system.run_ok(&["outside", "list"]).await?.stdout;
     let listed: Value = serde_json::from_str(&listed)?;
     let names = listed["resources"].as_array().context("no list")?;

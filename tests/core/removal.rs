@@ -13,13 +13,16 @@ use triumvir_wire::{Applied, Code, ids};
 const OPEN_MAX: u64 = 6;
 
 /// Proves: a participant that is lost for good keeps its record open until an operator removes it.
-/// After the removal, the record ends, since the other participant has confirmed it. The lost
-/// folder is refused forever, and a new folder can take the name.
+/// After the removal, the record ends, since the other participant has confirmed it, and is a
+/// heuristic outcome. The lost folder is refused forever, and a new folder can take the name.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_participant_that_never_comes_back_is_removed() -> anyhow::Result<()> {
     let points = "participant::before-pre-committed-forced=return(kill)";
     let setup = Setup::no_timeouts().failpoints(stock(), points);
     let mut system = System::start_with(setup).await?;
+    system
+        .wait_level(triumvir_wire::versions::feature_level_max())
+        .await?;
     let mut pending = system.begin();
     system.wait_killed(&stock()).await?;
     (&mut pending.answer).await??;
@@ -34,6 +37,9 @@ async fn a_participant_that_never_comes_back_is_removed() -> anyhow::Result<()> 
     }
     wait_open(&mut system, 0).await?;
     check_said(&system, pending.txn).await?;
+    system.wait_finding("heuristic-outcome").await?;
+    let acknowledge = ["participant", "acknowledge", "stock", "--because=seen"];
+    system.run_ok(&acknowledge).await?;
 
     system.cluster.restart(&stock())?;
     let status = system.cluster.wait_exit(&stock()).await?;

@@ -11,6 +11,8 @@ mod crashes;
 pub(crate) mod depot;
 mod encryption;
 pub(crate) mod failover;
+mod lost_sagas;
+mod migrations;
 mod point;
 mod proxy;
 mod server;

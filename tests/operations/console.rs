@@ -9,6 +9,7 @@ mod limits;
 mod outboxes;
 mod outside;
 mod sagas;
+mod settle;
 mod viewer;
 
 use anyhow::{Context as _, ensure};
@@ -368,7 +369,7 @@ async fn different_data_is_never_called_well() -> anyhow::Result<()> {
     shop.system.cluster.resume(&stock)?;
     ensure!(asked.await?.is_err());
     let cluster = &mut shop.system.cluster;
-    let heading = "<h1>1 transaction has ended against the decision at orders</h1>";
+    let heading = "<h1>1 transaction has a heuristic outcome at orders</h1>";
     browser.wait(cluster, "", &[heading]).await?;
     let page = format!("transaction/{txn}");
     let words = ["orders did not follow the decision", ">differs<"];

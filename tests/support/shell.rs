@@ -122,6 +122,25 @@ impl System {
             .await
     }
 
+    /// Rolls back the prepared work of a committed transaction, which the participant refuses unless it is forced.
+    pub async fn force_rollback(&self, participant: &str, txn: TxnId) -> anyhow::Result<()> {
+        let refused = self.settle(participant, txn, "aborted").await?;
+        refused.expect_error(5, "TV0048", Some("not-applied"))?;
+        let txn = txn.to_string();
+        let settle = ["participant", "settle", participant, &txn, "--as=aborted"];
+        let forced = [&settle[..], &["--because=test", "--force"]].concat();
+        self.run_ok(&forced).await.map(drop)
+    }
+
+    /// Waits until the status has a finding of this kind.
+    pub async fn wait_finding(&self, kind: &str) -> anyhow::Result<()> {
+        crate::wait(kind, async || {
+            let status = self.run(&["cluster", "status"]).await?.stdout;
+            Ok(status.contains(kind).then_some(()).ok_or(status))
+        })
+        .await
+    }
+
     /// Runs a command against a single replica, with JSON output.
     pub async fn run_at(
         &self,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 use triumvir_client::{BuildError, Client, Failure, Outcome, OutcomeReport, Outside, State, TxnId};
 use triumvir_participant::Config;
-use triumvir_protocol::{Decision, Digest, Record};
+use triumvir_protocol::{Digest, Record};
 use triumvir_transport::CredentialsError;
 use triumvir_wire::{Code, v1};
 
@@ -237,27 +237,6 @@ impl Cluster {
         self.client
             .report_action(cluster, participant, by, &action)
             .await
-    }
-
-    /// Reports that an operator has ended the work of `txn` as `ended`, if the cluster has decided
-    /// otherwise.
-    ///
-    /// # Errors
-    ///
-    /// The cluster does not answer.
-    pub(crate) async fn compare(
-        &self,
-        txn: TxnId,
-        ended: Decision,
-        by: &str,
-    ) -> Result<(), Failure> {
-        let word = match (self.ending(txn).await?, ended) {
-            (Ending::Aborted, Decision::Commit) => "committed",
-            (Ending::Committed, Decision::Abort) => "rolled back",
-            _ => return Ok(()),
-        };
-        self.ended_otherwise(txn, &format!("{word} by {by}")).await;
-        Ok(())
     }
 }
 

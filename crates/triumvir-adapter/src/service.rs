@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use triumvir_client::TxnId;
-use triumvir_participant::{JournalReader, JournalledBranch, Unfinished};
+use triumvir_participant::{JournalReader, JournalledBranch, Unfinished, heuristic_outcome};
 use triumvir_protocol::Decision;
 use triumvir_transport::Origin;
 use triumvir_wire::v1::prepared_work_server::{PreparedWork, PreparedWorkServer};
@@ -128,7 +128,7 @@ impl<A: Adapter> Operators<A> {
             tracing::warn!(%txn, ?ended, by, "an operator has stated how a prepared transaction ended");
             self.wait_until_ended(txn).await;
         } else {
-            finished = self.finish_orphans(txn, ended, &by).await?;
+            finished = self.finish_orphans(txn, ended, &by, request.force).await?;
         }
         Ok(v1::SettleResponse { finished })
     }
@@ -143,7 +143,13 @@ impl<A: Adapter> Operators<A> {
     }
 
     /// Finishes the orphans of `txn` as the operator says. Returns their number.
-    async fn finish_orphans(&self, txn: TxnId, ended: Decision, by: &str) -> Result<u32, Failure> {
+    async fn finish_orphans(
+        &self,
+        txn: TxnId,
+        ended: Decision,
+        by: &str,
+        force: bool,
+    ) -> Result<u32, Failure> {
         self.0.search().await;
         let orphans = self.0.orphans(txn);
         if let Ok(JournalledBranch::Live) = self.0.journal().branch(txn) {
@@ -153,10 +159,9 @@ impl<A: Adapter> Operators<A> {
             let what = format!("nothing of {txn} is prepared here");
             return Err(Failure::new(Code::CannotBeSettled, what));
         }
-        for orphan in &orphans {
-            if let Waits::For(what) = &orphan.waits {
-                self.decide(txn, ended, what).await?;
-            }
+        let decided = self.outcome(txn, ended, &orphans, force).await?;
+        if let Some(how) = heuristic_outcome(decided, ended, by) {
+            self.0.cluster().ended_otherwise(txn, &how).await;
         }
         let mut finished = 0;
         for Orphan { name, .. } in &orphans {
@@ -168,27 +173,54 @@ impl<A: Adapter> Operators<A> {
             );
             let finish = self.0.finish(txn, name, ended);
             finish.await.map_err(|failure| match finished {
+                // The database may have carried out the statement whose answer is missing.
+                0 if failure.code == Code::NoAnswer => failure.with_applied(Applied::Unknown),
                 0 => failure,
                 _ => partly_finished(failure, finished, orphans.len()),
             })?;
             finished += 1;
         }
-        if orphans.iter().any(|orphan| orphan.ours) {
-            self.0.cluster().compare(txn, ended, by).await?;
-        }
         Ok(finished)
     }
 
-    /// Lets an operator abort work that waits for `what`, for example for a commit request that will never come. The
-    /// cluster first records that the transaction is aborted, so that no commit can follow.
-    async fn decide(&self, txn: TxnId, ended: Decision, what: &str) -> Result<(), Failure> {
-        match ended {
-            Decision::Abort => match self.0.cluster().decide(txn).await? {
-                Ending::Aborted | Ending::Expired => Ok(()),
-                Ending::Committed | Ending::Open => Err(still_open(txn, what)),
-            },
-            Decision::Commit => Err(still_open(txn, what)),
-        }
+    /// The outcome of `txn`, if the operator may end its `orphans` as `ended`. It is `None` if the cluster has forgotten it.
+    /// A transaction without a record is aborted first, so that no commit can follow.
+    async fn outcome(
+        &self,
+        txn: TxnId,
+        ended: Decision,
+        orphans: &[Orphan],
+        force: bool,
+    ) -> Result<Option<Decision>, Failure> {
+        let waits = orphans.iter().find_map(|orphan| match &orphan.waits {
+            Waits::For(what) => Some(what),
+            Waits::ForOperator(_) => None,
+        });
+        let ending = match (ended, waits) {
+            (Decision::Commit, Some(what)) => return Err(still_open(txn, what)),
+            (Decision::Commit, None) if !force => self.0.cluster().ending(txn).await?,
+            _ => self.0.cluster().decide(txn).await?,
+        };
+        let why = match (ending, ended, waits) {
+            (Ending::Committed | Ending::Open, _, Some(what)) => return Err(still_open(txn, what)),
+            (Ending::Open, ..) => {
+                "the cluster has no commit request for it, so its other parts will be rolled back"
+            }
+            (Ending::Aborted, Decision::Commit, _) if !force => {
+                "the cluster has decided otherwise: its other parts are rolled back"
+            }
+            (Ending::Committed, Decision::Abort, _) if !force => {
+                "the cluster has decided otherwise: its other parts are committed"
+            }
+            (Ending::Aborted, ..) => return Ok(Some(Decision::Abort)),
+            (Ending::Committed, ..) => return Ok(Some(Decision::Commit)),
+            (Ending::Expired, ..) => return Ok(None),
+        };
+        let detail = format!(
+            "this would apply {txn} only in part, because {why}. Settle it in the same way, or accept a heuristic outcome \
+             with `triumvir participant settle --force`"
+        );
+        Err(Failure::new(Code::CannotBeSettled, detail))
     }
 }
 

@@ -13,9 +13,9 @@ pub(crate) const HEURISTIC: &str = "heuristic-outcome";
 /// The code with which a participant refuses a client whose limits lack it. Its text is about the client.
 pub const NOT_PERMITTED: &str = "not-permitted";
 
-/// The codes of a NO that neither the data nor a conflict has caused. The last two mean a read-only transaction, and a
-/// missing privilege.
-pub const OF_SETUP: [&str; 7] = [
+/// The codes of a NO that neither the data nor a conflict has caused. The last three mean a read-only transaction, a
+/// missing privilege, and a full disk.
+pub const OF_SETUP: [&str; 8] = [
     NOT_PERMITTED,
     "other-role",
     "other-database",
@@ -23,6 +23,7 @@ pub const OF_SETUP: [&str; 7] = [
     "no-destination",
     "sql-25006",
     "sql-42501",
+    "sql-53100",
 ];
 
 /// The kinds that concern earlier transactions, and stop no new one.
@@ -180,6 +181,7 @@ fn refuses_all(name: &str, code: &str) -> Finding {
             "create it",
         ),
         "sql-25006" => ("the database is read-only", "make it writable"),
+        "sql-53100" => ("the database's disk or a table is full", "make room"),
         _ => (
             "the adapter's account lacks a privilege for the statements",
             "grant it",
@@ -291,9 +293,8 @@ fn heuristic(outcomes: &Loss, is_participant: bool) -> Finding {
             format!("{remedy}. {}", acknowledge(name)),
         ),
     };
-    let summary = format!(
-        "{number} ended against the decision at {at}. Some changes are missing, or too many"
-    );
+    let summary =
+        format!("{number} a heuristic outcome at {at}. Changes may be missing, or too many");
     with_txn(
         outcomes.txns.first(),
         critical(kind, name, &summary, cause, &remedy),

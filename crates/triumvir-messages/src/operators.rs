@@ -1,9 +1,10 @@
 //! Shows the committed messages in the journal as the rows of an outbox, and lets operators retry or drop them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures::future::join_all;
 use serde_json::json;
 use tonic::{Request, Response, Status};
 use triumvir_participant::StorageError;
@@ -165,10 +166,12 @@ impl<B: Broker> Outbox for Operators<B> {
             selection::states(selection::states_to_repair(&request))?,
         );
         let (filter, mut numbers) = (request.filter.clone().unwrap_or_default(), Vec::new());
+        let mut txns = BTreeMap::new();
         let visit = |one: Waiting, standing: Standing| {
             let is_named = request.all || request.ids.contains(&id(&one));
             if is_named && states.contains(&standing.state) && is_selected(&filter, &one) {
                 numbers.push(one.number);
+                txns.extend((!one.is_merged()).then(|| (one.number, one.txn())));
             }
         };
         self.each(&filter, visit).await.map_err(unreadable)?;
@@ -179,9 +182,18 @@ impl<B: Broker> Outbox for Operators<B> {
         let cluster = self.0.cluster().map_err(unreadable)?;
         cluster.report_action(origin.uri(), &action).await?;
         if request.drop {
-            let dropped = self.0.drop_messages(&numbers).await;
+            let how = format!("an operator has dropped messages ({})", request.because);
             let unknown = || unreadable("it cannot be written").with_applied(Applied::Unknown);
-            (response.rows, response.spared) = dropped.ok_or_else(unknown)?;
+            for some in numbers.chunks(ROWS_MAX) {
+                // Without its message, a distributed transaction is applied only in part.
+                let partial: BTreeSet<_> = some.iter().filter_map(|one| txns.get(one)).collect();
+                let reports = partial
+                    .into_iter()
+                    .map(|txn| cluster.ended_otherwise(*txn, &how));
+                join_all(reports).await;
+                let (rows, spared) = self.0.drop_messages(some).await.ok_or_else(unknown)?;
+                (response.rows, response.spared) = (response.rows + rows, response.spared + spared);
+            }
         } else {
             response.rows = numbers.len() as u64;
             self.0.refused.retry(numbers);

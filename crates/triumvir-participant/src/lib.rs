@@ -48,6 +48,8 @@ mod runtime;
 mod simulation;
 
 #[doc(hidden)]
+pub use api::prepared::heuristic_outcome;
+#[doc(hidden)]
 pub use carried::{Carrier, Taken};
 pub use config::{Config, ConfigError, Limits, Network, Timers};
 pub use error::{RunError, StartError};

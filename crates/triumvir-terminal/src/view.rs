@@ -115,6 +115,15 @@ pub fn meaning(state: State) -> &'static str {
     }
 }
 
+/// What is said of a participant with a heuristic outcome. That `is_certain` if both the outcome and its part are known.
+#[doc(hidden)]
+pub fn differs(is_certain: bool) -> &'static str {
+    match is_certain {
+        true => "did not follow the decision",
+        false => "may differ from the other participants",
+    }
+}
+
 /// The colour of a state.
 pub fn tone(state: State, outcome: Option<&Outcome>) -> Tone {
     match (outcome, state) {

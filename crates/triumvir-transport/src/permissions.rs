@@ -86,6 +86,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("/triumvir.v1.Maintenance/Resume", &[Operator]),
     ("/triumvir.v1.PreparedWork/ListPrepared", &[Operator, Viewer]),
     ("/triumvir.v1.PreparedWork/Settle", &[Operator]),
+    ("/triumvir.v1.StepMarkers/List", &[Operator, Viewer]),
     ("/triumvir.v1.Outbox/Describe", &[Operator, Viewer]),
     ("/triumvir.v1.Outbox/Repair", &[Operator]),
     ("/triumvir.v1.Deliveries/Terms", &[Client, Operator]),

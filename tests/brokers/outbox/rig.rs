@@ -249,10 +249,6 @@ impl Rig {
     }
 
     pub(super) async fn wait_finding(&self, kind: &str) -> anyhow::Result<()> {
-        wait(kind, async || {
-            let status = self.system.run(&["cluster", "status"]).await?.stdout;
-            Ok(status.contains(kind).then_some(()).ok_or(status))
-        })
-        .await
+        self.system.wait_finding(kind).await
     }
 }

@@ -10,13 +10,13 @@ use triumvir_tests::{Setup, wait};
 use super::rig::{ORDERS, Rig, Server, insert};
 use crate::brokers::webhook::receiver::Receiver;
 
-pub(super) const OK: &str = "200 OK";
-const DOWN: &str = "503 Service Unavailable";
+pub(crate) const OK: &str = "200 OK";
+pub(crate) const DOWN: &str = "503 Service Unavailable";
 
 /// A receiver that answers by itself.
 #[derive(Clone)]
-pub(super) struct Partner {
-    address: String,
+pub(crate) struct Partner {
+    pub(crate) address: String,
     /// Its answer to the bodies that begin with `x`, and to all others.
     answers: Arc<Mutex<[&'static str; 2]>>,
     /// The body and the id of each request, and whether it was confirmed.
@@ -24,7 +24,7 @@ pub(super) struct Partner {
 }
 
 impl Partner {
-    pub(super) async fn start(answers: [&'static str; 2]) -> anyhow::Result<Self> {
+    pub(crate) async fn start(answers: [&'static str; 2]) -> anyhow::Result<Self> {
         let mut receiver = Receiver::start().await?;
         let partner = Self {
             address: receiver.address.to_string(),
@@ -51,20 +51,20 @@ impl Partner {
         *self.answers.lock().unwrap() = [OK; 2];
     }
 
-    pub(super) fn confirmed(&self) -> Vec<String> {
+    pub(crate) fn confirmed(&self) -> Vec<String> {
         let seen = self.seen.lock().unwrap();
         let confirmed = seen.iter().filter(|(.., is_confirmed)| *is_confirmed);
         confirmed.map(|(body, ..)| body.clone()).collect()
     }
 
     /// The ids with which this body has come.
-    pub(super) fn ids(&self, wanted: &str) -> BTreeSet<String> {
+    pub(crate) fn ids(&self, wanted: &str) -> BTreeSet<String> {
         let seen = self.seen.lock().unwrap();
         let own = seen.iter().filter(|(body, ..)| body == wanted);
         own.map(|(_, id, _)| id.clone()).collect()
     }
 
-    pub(super) async fn wait_confirmed(&self, wanted: &[impl AsRef<str>]) -> anyhow::Result<()> {
+    pub(crate) async fn wait_confirmed(&self, wanted: &[impl AsRef<str>]) -> anyhow::Result<()> {
         let wanted: Vec<_> = wanted.iter().map(AsRef::as_ref).collect();
         wait(&format!("{wanted:?}"), async || {
             let found = self.confirmed();
@@ -90,7 +90,7 @@ pub(super) async fn start(
 }
 
 /// A row with the same message for each of these receivers.
-pub(super) fn row(receivers: &[&str], key: &str, data: &str) -> String {
+pub(crate) fn row(receivers: &[&str], key: &str, data: &str) -> String {
     let message = |to: &&str| json!({"to": to, "key": key, "data": data});
     let messages: Vec<_> = receivers.iter().map(message).collect();
     insert("hooks", &json!({ "publish": messages }).to_string())
@@ -281,6 +281,32 @@ async fn messages_at_the_adapter_are_in_the_same_view() -> anyhow::Result<()> {
     let status = rig.system.run(&["cluster", "status"]).await?.stdout;
     ensure!(!status.contains("critical"), "{status}");
     Ok(())
+}
+
+/// Proves: a distributed transaction whose message an operator drops has a heuristic outcome.
+#[tokio::test(flavor = "multi_thread")]
+async fn dropping_the_message_of_a_transaction_is_a_finding() -> anyhow::Result<()> {
+    let partner = Partner::start(["422 Unprocessable Content"; 2]).await?;
+    let mut rig = start(Server::postgres().await?, Setup::new(), &[("a", &partner)]).await?;
+    let level = triumvir_wire::versions::feature_level_max();
+    rig.system.wait_level(level).await?;
+    let part = json!({ "publish": [{ "to": "a", "data": "refused" }] });
+    let message = rig.system.client.transaction();
+    message
+        .at("hooks", triumvir_client::payload(part.to_string()))
+        .commit()
+        .await?;
+    rig.system.wait_listed("hooks", "422").await?;
+    let drop = [
+        "outbox",
+        "drop",
+        "hooks",
+        "--to=a",
+        "--all",
+        "--because=a test",
+    ];
+    rig.system.run_ok(&drop).await?;
+    rig.wait_finding("heuristic-outcome").await
 }
 
 /// Proves: the notes that this format has written are understood, and so is a row that an earlier release has left waiting.

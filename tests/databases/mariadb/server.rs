@@ -150,8 +150,7 @@ async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()>
     depot.system.cluster.kill(&stock()).await?;
     depot.system.restart_missing().await?;
     depot.system.wait_listed("stock", "was restored").await?;
-    let settled = depot.system.settle("stock", txn, "aborted").await?;
-    ensure!(settled.status == Some(0), "{settled:?}");
+    depot.system.force_rollback("stock", txn).await?;
     depot.wait_nothing_prepared().await?;
     let left = depot.server.sql("select n from stock.stock").await?;
     ensure!(left == "1000", "{left}");

@@ -243,8 +243,7 @@ async fn work_that_a_copy_brings_back_waits_for_a_person() -> anyhow::Result<()>
 /// Waits until `txn` is left to a person, who undoes it.
 async fn undo_by_hand(shop: &mut Shop, txn: TxnId) -> anyhow::Result<()> {
     shop.system.wait_listed("stock", "was restored").await?;
-    let settled = shop.system.settle("stock", txn, "aborted").await?;
-    ensure!(settled.status == Some(0), "{settled:?}");
+    shop.system.force_rollback("stock", txn).await?;
     shop.wait_nothing_prepared().await?;
     let [_, taken] = shop.attempts(txn).await?;
     ensure!(taken == "0" || taken.is_empty(), "{taken}");

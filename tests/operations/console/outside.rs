@@ -69,7 +69,7 @@ async fn outside_resources_are_shown() -> anyhow::Result<()> {
                 &[
                     "1 branch waits for an operator at db@1",
                     "cannot scan jms@1",
-                    "ended against the decision at stock@1",
+                    "a heuristic outcome at stock@1",
                 ],
             );
         Ok(is_shown.then_some(()).ok_or((values, listed)))
@@ -85,7 +85,7 @@ async fn acknowledge(system: &System, browser: &Browser) -> anyhow::Result<()> {
     let acknowledge = ["participant", "acknowledge", "stock@1", "--because=done"];
     system.run_ok(&acknowledge).await?;
     wait("the outcome to leave the overview", async || {
-        let is_shown = browser.read("").await?.contains("against the decision");
+        let is_shown = browser.read("").await?.contains("a heuristic outcome at");
         Ok((!is_shown).then_some(()).ok_or("it is shown"))
     })
     .await

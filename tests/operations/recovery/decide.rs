@@ -89,6 +89,7 @@ async fn decide_without_stock(mode: Mode, left: Left, outcome: &str) -> anyhow::
     ensure!(is_applied == (outcome == "committed"));
     let audit = system.run_ok(&["cluster", "audit"]).await?.stdout;
     ensure!(audit.contains("remove stock to decide"), "{audit}");
+    system.wait_finding("heuristic-outcome").await?;
 
     system.cluster.restart(&stock())?;
     system.wait_logged(&stock(), "TV0046").await?;

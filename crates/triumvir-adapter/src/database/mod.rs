@@ -14,6 +14,8 @@ mod command;
 mod error;
 mod findings;
 mod frame;
+#[doc(hidden)]
+pub mod markers;
 mod operators;
 mod orphans;
 mod pool;

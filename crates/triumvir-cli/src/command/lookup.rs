@@ -314,9 +314,17 @@ impl Description {
             (Some(outcome), None) => outcome.to_owned(),
             (None, _) => "unknown".to_owned(),
         };
+        let meaning = match self
+            .branches
+            .iter()
+            .any(|one| one.ended_otherwise.is_some())
+        {
+            true if state == State::Aborted => "it has a heuristic outcome",
+            _ => view::meaning(state),
+        };
         let mut lines = vec![
             format!("transaction  {}", self.txn),
-            format!("state        {} ({})", self.state, view::meaning(state)),
+            format!("state        {} ({meaning})", self.state),
             format!("outcome      {outcome}"),
         ];
         lines.extend(self.mode.map(|mode| format!("mode         {mode}")));
@@ -344,8 +352,8 @@ impl Description {
             }
             for branch in &self.branches {
                 if let Some(how) = &branch.ended_otherwise {
-                    let alarm =
-                        format!("{} did not follow the decision: {how}", branch.participant);
+                    let differs = view::differs(self.outcome.is_some() && !branch.removed);
+                    let alarm = format!("{} {differs}: {how}", branch.participant);
                     lines.push(format!("\n{}", output.paint().tone(Tone::Bad, alarm)));
                 }
             }

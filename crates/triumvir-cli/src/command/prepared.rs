@@ -36,9 +36,11 @@ participants first: `triumvir describe TXN` names them.
 
 An orphan, which has had no commit request, is aborted in the cluster by `--as aborted`.
 Otherwise the command is refused if the cluster can still finish the transaction. It ends the
-transaction only at this participant, and does not change the cluster's decision. If the
-decision was different, the cluster records this difference, `triumvir describe` shows
-it, and clients get the error TV0047.
+transaction only at this participant, and does not change the cluster's decision.
+
+Work that a database still has prepared must end as the other participants do, unless you add
+--force. If a part differs from the outcome, or if the cluster has forgotten the outcome, the
+cluster records a heuristic outcome: a finding appears, and clients get the error TV0047.
 
 Example:
   triumvir participant settle orders 0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21 \\
@@ -69,6 +71,9 @@ pub(crate) struct SettleArgs {
     /// The reason. The cluster records it
     #[arg(long, value_name = "TEXT")]
     because: String,
+    /// End prepared work although the other participants end differently
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -317,6 +322,7 @@ pub(crate) async fn settle(
         because: args.because.clone(),
         by: std::env::var("USER").unwrap_or_else(|_| "somebody".to_owned()),
         batch: matches!(args.ends, Ends::Delivered | Ends::Undelivered),
+        force: args.force,
     };
     let settled = client
         .settle(timed(request, globals))

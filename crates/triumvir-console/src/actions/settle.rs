@@ -10,8 +10,10 @@ use crate::source::Source;
 /// How a transaction ends at a participant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
-    /// The cluster says that it has no outcome, and works on none.
-    Open,
+    /// No commit request has arrived, so its other parts will be rolled back.
+    Unasked,
+    /// The cluster has forgotten the outcome.
+    Unknown,
     Committed,
     Aborted,
 }
@@ -29,7 +31,7 @@ impl End {
             described.map_err(|failure| unknown(&format!("does not answer ({failure})")))?;
         match Self::described(&described) {
             None => Err("the cluster is still deciding it".to_owned()),
-            Some(Self::Open) if !has_majority(source).await => {
+            Some(Self::Unasked | Self::Unknown) if !has_majority(source).await => {
                 Err(unknown("has no leader with a majority"))
             }
             Some(end) => Ok(end),
@@ -41,17 +43,18 @@ impl End {
         match (decision, described.state()) {
             (Some(Decision::Commit), _) | (None, State::Committed) => Some(Self::Committed),
             (Some(Decision::Abort), _) | (None, State::Aborted) => Some(Self::Aborted),
-            (None, State::NoRecord | State::Expired) => Some(Self::Open),
+            (None, State::NoRecord) => Some(Self::Unasked),
+            (None, State::Expired) => Some(Self::Unknown),
             _ => None,
         }
     }
 
-    /// Whether the word `end` does not contradict the cluster.
+    /// Whether the form offers the word `end`.
     pub(super) fn allows(self, end: &str) -> bool {
         match self {
-            Self::Open => true,
+            Self::Unknown => true,
             Self::Committed => end == "committed",
-            Self::Aborted => end == "aborted",
+            Self::Aborted | Self::Unasked => end == "aborted",
         }
     }
 }
@@ -90,11 +93,16 @@ pub(super) async fn page(source: &Source, participant: &str, txn: TxnId) -> (Car
             "The cluster has aborted it, so it can only be aborted here, too.",
             lost,
         ),
-        End::Open => (
+        End::Unasked => (
+            "The cluster has no commit request for it, and rolls its other parts back. So it can only be aborted here, too.",
+            "All its changes, in every participant.".to_owned(),
+        ),
+        End::Unknown => (
             "The cluster does not know its outcome. Look at the data of the other participants first: if they have its \
              changes, it is committed.",
             format!(
-                "The help of the cluster: nobody checks that {participant} agrees with the others."
+                "The help of the cluster: it cannot check that {participant} agrees with the others. So it records a heuristic \
+                 outcome, which you acknowledge when you have compared the data."
             ),
         ),
     };
@@ -135,6 +143,6 @@ mod tests {
             assert_eq!(end(state), None);
         }
         assert_eq!(end(State::Committed), Some(End::Committed));
-        assert_eq!(end(State::Expired), Some(End::Open));
+        assert_eq!(end(State::Expired), Some(End::Unknown));
     }
 }

@@ -103,9 +103,17 @@ fn unlisted(look: &Look, listed: &[TransactionSummary]) -> usize {
 }
 
 fn card(look: &Look, groups: &[Group], oldest_millis: Option<u64>, unlisted: usize) -> Card {
+    let applied = match look
+        .findings
+        .iter()
+        .any(|one| one.kind.ends_with("heuristic-outcome"))
+    {
+        true => "Those with a heuristic outcome may be applied in part.",
+        false => "Nothing of them was applied.",
+    };
     if unlisted > 0 {
         let rest = format!(
-            "Nothing of them was applied. {} only counted, such as those refused at once because a participant was down.",
+            "{applied} {} only counted, such as those refused at once because a participant was down.",
             count(unlisted, "of them is", "of them are")
         );
         let card = Card::new(Tone::Warn, "Transactions have failed");
@@ -121,7 +129,7 @@ fn card(look: &Look, groups: &[Group], oldest_millis: Option<u64>, unlisted: usi
     let number = count(times, "transaction has failed", "transactions have failed");
     let since = age(Duration::from_millis(oldest));
     let broken = groups.iter().find(|group| group.id != "refused");
-    let rest = format!("In the last {since}. Nothing of them was applied.");
+    let rest = format!("In the last {since}. {applied}");
     match broken.and_then(|group| group.reasons.first()) {
         Some(reason) => {
             Card::new(Tone::Warn, number).says(format!("Most often: {}.", reason.text), rest)

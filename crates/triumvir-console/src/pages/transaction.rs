@@ -140,7 +140,8 @@ fn card(described: &TransactionDescription, waiting: Option<&Waiting>) -> Card {
         .iter()
         .find(|one| !one.ended_otherwise.is_empty());
     if let Some(branch) = otherwise {
-        let heading = format!("{} did not follow the decision", branch.participant);
+        let differs = view::differs(described.outcome.is_some() && !branch.removed);
+        let heading = format!("{} {differs}", branch.participant);
         return Card::new(Tone::Bad, heading).says(
             format!("{}.", capital(&branch.ended_otherwise)),
             "Compare the data of all its participants, and correct it by hand.",
@@ -343,7 +344,12 @@ fn choices(
             Some((format!("abort/{txn}"), "Abort")),
         ),
     };
-    if !(is_here && abort) {
+    // A new transaction would repeat the part that is applied.
+    let is_partial = described
+        .branches
+        .iter()
+        .any(|one| !one.ended_otherwise.is_empty());
+    if !(is_partial || is_here && abort) {
         choices.push(abortion);
     }
     let away = described

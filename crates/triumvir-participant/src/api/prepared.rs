@@ -49,6 +49,21 @@ pub(crate) async fn merge(
     unfinished
 }
 
+/// What the cluster must record before the operator `by` ends a part as `ended`, unless that is known to be the outcome.
+/// Without a decision, nothing shows that the other parts have ended in the same way.
+pub fn heuristic_outcome(decided: Option<Decision>, ended: Decision, by: &str) -> Option<String> {
+    let word = match ended {
+        Decision::Commit => "committed",
+        Decision::Abort => "rolled back",
+    };
+    match decided {
+        None => Some(format!(
+            "the outcome is unknown, and this part was {word} by {by}"
+        )),
+        Some(decided) => (decided != ended).then(|| format!("{word} by {by}")),
+    }
+}
+
 impl PreparedWorkService {
     pub(crate) fn new(resource: &Arc<dyn AnyResource>, context: Arc<Context>) -> Self {
         Self {
@@ -108,7 +123,7 @@ impl PreparedWorkService {
         report_action(&self.context, operator, &action).await?;
         let by = format!("{} ({})", request.by, request.because);
         if !request.batch {
-            self.compare(txn, ended, &format!("{word} by {by}")).await?;
+            self.compare(txn, ended, &by).await?;
         }
         if !self.resource()?.settle(txn, ended).await {
             return refuse(format!("{txn} waits for {}: end it there", one.waits_for));
@@ -123,21 +138,23 @@ impl PreparedWorkService {
         Ok(v1::SettleResponse { finished: 1 })
     }
 
-    /// If the cluster has decided otherwise, raises an alarm, and returns once the cluster has recorded this. Only
+    /// If this part may differ from the others, raises an alarm, and returns once the cluster has recorded this. Only
     /// then may the work end.
-    async fn compare(&self, txn: TxnId, ended: Decision, how: &str) -> Result<(), Failure> {
+    async fn compare(&self, txn: TxnId, ended: Decision, by: &str) -> Result<(), Failure> {
+        // A transaction can abort without a record.
         let request = v1::OutcomeRequest {
             txn: ids::txn_bytes(txn),
-            decide: false,
+            decide: true,
         };
         let answer = dial::call_a_replica(&self.context, request, |channel, request| async move {
             TransactionsClient::new(channel).outcome(request).await
         })
         .await?;
-        let decided = answer.outcome.map(|outcome| outcome.decision());
-        if decided.is_none_or(|decided| decided == v1::Decision::from(ended)) {
+        let decided = answer.outcome.map(|outcome| outcome.decision);
+        let decided = decided.map(|decided| message::decision("decision", decided));
+        let Some(how) = heuristic_outcome(decided.transpose()?, ended, by) else {
             return Ok(());
-        }
+        };
         metrics::counter!("triumvir_participant_ended_otherwise_total").increment(1);
         tracing::error!(%txn, how, "ALARM: a branch ended contrary to the decision");
         let config = &self.context.config;
@@ -145,7 +162,7 @@ impl PreparedWorkService {
             cluster: config.cluster.clone(),
             participant: config.name.clone(),
             txn: ids::txn_bytes(txn),
-            how: Record::cut(how).to_owned(),
+            how: Record::cut(&how).to_owned(),
         };
         dial::call_a_replica(&self.context, report, |channel, report| async move {
             let mut replica = ParticipantsClient::new(channel);

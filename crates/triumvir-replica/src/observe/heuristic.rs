@@ -14,6 +14,10 @@ const NAMES_MAX: usize = 1024;
 /// How many transactions the status lists.
 const LISTED_MAX: usize = 100;
 
+/// The cause if an operator gives up a participant or an outside resource for which transactions wait.
+pub(crate) const REMOVED: &str =
+    "an operator has removed it before it had confirmed its part, which may differ from the others";
+
 /// The name under which the heuristic outcomes at `name` are recorded.
 pub(crate) fn key(name: &str) -> Arc<str> {
     let mut fits = name.len().min(Record::NAME_MAX - SUFFIX.len());
@@ -73,6 +77,43 @@ pub(crate) fn open(decisions: &Decisions) -> Vec<v1::Loss> {
         ..v1::Loss::default()
     });
     listed.chain(others).collect()
+}
+
+/// Marks the `branches` of `txn` that have a heuristic outcome. Adds a participant that has one although the cluster knows
+/// no branch there: no commit request has named it, or the transaction is forgotten.
+pub(crate) fn mark(
+    decisions: &Decisions,
+    txn: TxnId,
+    branches: &mut Vec<v1::Branch>,
+    is_up: impl Fn(ParticipantId) -> bool,
+) {
+    let known = decisions.participants();
+    let recorded = decisions.ended_otherwise().get(&txn).into_iter().flatten();
+    let recorded = recorded.filter_map(|(id, how)| Some((&*known.get(id)?.name, &**how)));
+    let open = decisions.losses().open.iter();
+    let open = open.filter(|(_, loss)| loss.txns.contains(&txn));
+    // A loss has only the cause of its latest transaction.
+    let open = open.filter_map(|(key, loss)| match loss.count() {
+        1 => Some((key.strip_suffix(SUFFIX)?, &*loss.why)),
+        _ => Some((key.strip_suffix(SUFFIX)?, "it has a heuristic outcome")),
+    });
+    for (name, how) in recorded.chain(open) {
+        if branches.iter().all(|one| one.participant != name)
+            && let Some((id, known)) = known.iter().rfind(|(_, one)| *one.name == *name)
+        {
+            branches.push(v1::Branch {
+                participant: name.to_owned(),
+                session: is_up(*id),
+                removed: known.removed,
+                id: id.0,
+                ..v1::Branch::default()
+            });
+        }
+        let own = branches.iter_mut().filter(|one| one.participant == name);
+        for branch in own.filter(|one| one.ended_otherwise.is_empty()) {
+            how.clone_into(&mut branch.ended_otherwise);
+        }
+    }
 }
 
 /// The latest transactions that the log still has, and of which a participant's heuristic outcome is not acknowledged.

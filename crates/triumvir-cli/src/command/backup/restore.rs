@@ -183,7 +183,7 @@ fn given_up(state: &LastState, args: &Args) -> String {
            outcomes         those that are not in this state. Participants finish them; clients hear that they are \
          unknown (expired, TV0004)\n  \
            sagas            open ones ({}) are stuck until you retry them. Any that started later are lost, perhaps \
-         half done: find them in your data\n  \
+         half done\n  \
            revocations      hosted adapters repeat later ones. Without any, repeat them as soon as the new replica runs\n  \
            new ids          for {}, only the cluster makes valid ones (see --ids-ahead)\n\
          If the other replicas are only unreachable, stop here and repair the network.",
@@ -228,7 +228,8 @@ impl Report {
         };
         format!(
             "\nthe new cluster is in {}. Start it:\n  {}\nThen add replicas: with `triumvir cluster update` if you have the cluster's directory, and \
-             otherwise with `triumvir cluster add`{sagas}",
+             otherwise with `triumvir cluster add`{sagas}\n\nSagas that started after this state are lost. When the databases are \
+             back, list those that have run a local step:\n  triumvir saga lost",
             self.data.display(),
             self.command
         )

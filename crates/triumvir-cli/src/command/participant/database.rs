@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use triumvir_adapter::copies::{self, JournalServer, Term};
-use triumvir_adapter::database::{Command, Queries};
+use triumvir_adapter::database::{Command, Queries, markers};
 use triumvir_participant::{Config, DataFolder, Runtime};
 
 use super::copy::{self, Surroundings};
@@ -95,6 +95,7 @@ pub(super) fn start_copy<S: JournalServer, A: Command + Queries, E: std::error::
             (&outbox, around.outbox.keep),
             is_dev,
         )?;
+        let builder = builder.serve(markers::service(adapter.clone()));
         Ok(around.services.add_to(builder.serve(adapter.service())))
     };
     copies::Running::start(around.settings, journal, around.host, build).map_err(start_failure)
@@ -117,7 +118,7 @@ pub(super) async fn run<P, A, E>(
 where
     P: Process<Config = Config>,
     P::Extra: Common,
-    A: Command,
+    A: Command + Queries,
     E: std::error::Error,
 {
     let effective = derive(Layers::merge(settings)?).extract()?;
@@ -168,6 +169,7 @@ where
     }
     let runtime = Runtime::builder(config, folder, adapter.clone())
         .serve(adapter.service())
+        .serve(markers::service(adapter.clone()))
         .serve(running.support.clone())
         .serve(allow_chaos::service());
     let runtime = runtime.build().await.map_err(start_failure)?;

@@ -3,6 +3,7 @@
 mod arguments;
 mod cancels;
 mod list;
+mod lost;
 mod many;
 mod plans;
 mod schedules;
@@ -100,6 +101,9 @@ pub(crate) enum SagaCommand {
     Show(Awaited),
     /// List the open sagas, and count them by kind
     List(list::Args),
+    /// After a restore, list the sagas that have left markers in the databases, and that the cluster does not know
+    #[command(after_help = lost::HELP)]
+    Lost(lost::Args),
     /// Give a wait of a saga its result
     #[command(after_help = SIGNAL_HELP)]
     Signal {
@@ -247,6 +251,7 @@ pub(crate) async fn run(
     let sagas = client.sagas();
     let changed = match command {
         SagaCommand::List(args) => return list::run(args, client, output).await,
+        SagaCommand::Lost(args) => return lost::run(&args, client, globals, output).await,
         SagaCommand::Start { saga, input, file } => {
             let started = sagas.start(&saga.name, json_or_file(input, file)?).await;
             return show(started.map_err(Failure::from)?, saga.wait, client, output).await;

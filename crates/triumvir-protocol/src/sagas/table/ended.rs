@@ -69,6 +69,16 @@ impl Sagas {
             .is_some_and(|ended| !self.keeps_ended && ended.saturating_add(KEPT_FOR) <= now)
     }
 
+    /// No saga that has ended after this time is forgotten.
+    #[doc(hidden)]
+    pub fn known_since(&self, now: u64) -> u64 {
+        // Successors take tombstones away, so their number can be below the limit although it was reached.
+        let may_have_overflowed = self.buried.len() > TOMBSTONES_MAX / 2;
+        let oldest = self.tombstones().next().filter(|_| may_have_overflowed);
+        let oldest = oldest.map_or(0, |(_, oldest)| oldest.ended);
+        oldest.max(now.saturating_sub(KEPT_FOR))
+    }
+
     /// Whether a whole saga is that old. The tombstone of an erased one can be younger.
     #[doc(hidden)]
     pub fn has_expired_whole(&self, now: u64) -> bool {

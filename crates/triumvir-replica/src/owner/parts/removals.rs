@@ -9,7 +9,7 @@ use triumvir_protocol::{Decisions, ParticipantId, Record, TxnId};
 use triumvir_wire::Code;
 
 use crate::observe::history::BranchProgress;
-use crate::observe::metrics;
+use crate::observe::{heuristic, metrics};
 use crate::owner::context::Context;
 use crate::owner::sessions::Sessions;
 use crate::state::input::{ParticipantSelector, RemovalReport};
@@ -60,7 +60,12 @@ impl Removals {
         waiting.push(reply);
         // A repeated call waits for the record that is proposed already.
         if waiting.len() == 1 {
-            cx.proposals.extend([record]);
+            let (name, txns) = (
+                cx.directory.name(participant),
+                unconfirmed_by(cx, participant),
+            );
+            let noted = heuristic::record(cx.decisions, &name, &txns, heuristic::REMOVED);
+            cx.proposals.extend(noted.into_iter().chain([record]));
         }
     }
 
@@ -88,29 +93,26 @@ impl Removals {
 /// The consequences of removing `participant`. `None` if there never was such a participant.
 fn removal_report(cx: &Context<'_>, participant: ParticipantId) -> Option<RemovalReport> {
     let known = cx.decisions.participants().get(&participant)?;
-    let (records, oldest) = unconfirmed_by(cx, participant);
+    let unconfirmed = unconfirmed_by(cx, participant);
     Some(RemovalReport {
         participant,
         name: known.name.to_string(),
-        records,
-        oldest,
+        records: unconfirmed.len(),
+        oldest: unconfirmed.first().copied(),
         session: cx.sessions.is_up(participant),
         removed: known.removed,
     })
 }
 
-/// The number of open records for which `participant` voted YES but has not confirmed the outcome,
-/// and the oldest of these records.
-fn unconfirmed_by(cx: &Context<'_>, participant: ParticipantId) -> (usize, Option<TxnId>) {
+/// The open records for which `participant` voted YES but has not confirmed the outcome, oldest first.
+fn unconfirmed_by(cx: &Context<'_>, participant: ParticipantId) -> Vec<TxnId> {
     let unconfirmed = cx.decisions.open().iter().filter(|(txn, open)| {
         let entry = cx.history.get(**txn);
         let progress = entry.and_then(|entry| entry.branches.get(&participant));
         open.voters.contains(&participant)
             && progress.is_none_or(|progress| *progress < BranchProgress::Committed)
     });
-    let mut ids = unconfirmed.map(|(txn, _)| *txn);
-    let oldest = ids.next();
-    (usize::from(oldest.is_some()) + ids.count(), oldest)
+    unconfirmed.map(|(txn, _)| *txn).collect()
 }
 
 /// The consequences of a removal whose record was applied. Logs them if the record `is_new`.

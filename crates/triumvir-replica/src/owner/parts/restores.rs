@@ -11,10 +11,12 @@ use triumvir_protocol::{
     Answer, Decision, Digest, DiskId, Incarnation, LostPoll, Message, NotClosed, NotDecided,
     ParticipantId, ParticipantKind, Polled, Record, Register, Request, Terms, TxnId, close_restore,
 };
+use triumvir_wire::versions::LOSS_LEVEL;
 use triumvir_wire::{ApiError, Code, ids, v1};
 
 use super::audit::Audit;
 use super::registrations::Registrations;
+use crate::observe::heuristic;
 use crate::owner::context::Context;
 use crate::state::input::{LostAction, LostCall};
 
@@ -214,6 +216,17 @@ impl Restores {
             };
             match step {
                 Ok(Step::Propose(record)) => {
+                    for (txn, poll) in &found {
+                        for id in &poll.removed {
+                            let (name, how) = (self.lost_name(cx, *id), heuristic::REMOVED);
+                            cx.proposals.extend(heuristic::record(
+                                cx.decisions,
+                                &name,
+                                &[*txn],
+                                how,
+                            ));
+                        }
+                    }
                     cx.proposals.extend([record]);
                     let applied = audit.record_and_notify(cx, &call.by, &call.text);
                     tokio::spawn(async move {
@@ -246,6 +259,10 @@ impl Restores {
         let mut listed = poll.terms.participants.iter().copied();
         let silent = listed.find(|id| cx.sessions.is_up(*id) && !poll.answers.contains_key(id));
         match (poll.decide(cx.rules, txn, outcome), silent) {
+            // A restored cluster can record the heuristic outcome only once it has raised its level.
+            (Ok(_), _) if !poll.removed.is_empty() && cx.decisions.feature_level() < LOSS_LEVEL => {
+                Err("the cluster has only just started: try again".to_owned())
+            }
             (Ok(record), _) => Ok(Step::Propose(record)),
             (Err(_), Some(id)) => Err(self.why_silent(cx, id)),
             (Err(NotDecided::NotStuck), _) => {
@@ -413,6 +430,7 @@ impl Restores {
         });
         v1::LostResponse {
             transactions: transactions.collect(),
+            sagas_known_since_millis: cx.decisions.sagas().known_since(cx.clock.saga_millis()),
         }
     }
 }

@@ -121,23 +121,20 @@ impl Owner {
         branches: &BTreeMap<ParticipantId, BranchProgress>,
     ) -> Vec<v1::Branch> {
         let waiting_for = self.waiting_for(txn);
-        let ended_otherwise = self.ended_otherwise(txn);
         let branch = |(id, progress): (&ParticipantId, &BranchProgress)| v1::Branch {
             participant: self.directory.name(*id),
             state: progress.as_str().to_owned(),
             session: self.sessions.is_up(*id),
             removed: !self.decisions.removed_among(&[*id]).is_empty(),
             awaited: waiting_for.contains(id),
-            ended_otherwise: ended_otherwise
-                .get(id)
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            ended_otherwise: String::new(),
             id: id.0,
         };
         let mut branches = branches.iter().map(branch).collect();
         let is_up = |id| self.sessions.is_up(id);
         concerns::mark_lost(&self.decisions, &self.directory, txn, &mut branches, is_up);
         branches.extend(self.outside_branches(txn));
+        heuristic::mark(&self.decisions, txn, &mut branches, is_up);
         branches
     }
 

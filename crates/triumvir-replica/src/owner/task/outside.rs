@@ -47,7 +47,10 @@ impl Owner {
             } => {
                 let mut owed = 0;
                 if matches!(record, OutsideRecord::Forget(_)) {
-                    owed = coordinator.owed(decisions, &name, None).count();
+                    let txns: Vec<_> = coordinator.owed(decisions, &name, None).collect();
+                    owed = txns.len();
+                    let noted = heuristic::record(decisions, &name, &txns, heuristic::REMOVED);
+                    self.proposals.extend(noted);
                     self.outside.scans.forget(&name);
                 } else if let Err(failure) = self.check_room(&[name]) {
                     return drop(reply.send(Err(failure)));
