@@ -52,7 +52,6 @@ type RefusedError struct {
 	isConflict bool
 	hasCause   bool
 	undoesSaga bool
-	isInDoubt  bool // whether an earlier try of the same request may have been applied
 }
 
 // Refuse returns the error with which a step undoes its saga. Any other error makes the saga retry the step.
@@ -122,7 +121,7 @@ func publicly[T any](result T, err error) (T, error) { return result, public(err
 func refusalOf(e *cluster.Error) *RefusedError {
 	refused := &RefusedError{
 		Reason: e.Text, Code: e.Answer.Code, Answer: e.Answer.Body, ClusterReason: e.Reason, Field: e.Answer.Field,
-		message: e.Text, isInDoubt: e.InDoubt,
+		message: e.Text,
 	}
 	var cause *struct{ Participant, Word, Text string }
 	if json.Unmarshal(e.Answer.Cause, &cause) == nil && cause != nil {

@@ -46,7 +46,8 @@ func (c *Client) abort(
 	body := cluster.Naming(participants)
 	maps.Copy(body, more)
 	path := "/v1/transactions/" + id + "/abort"
-	a, err := publicly(c.link.Send(ctx, &cluster.Exchange{Call: cluster.CallAbort, Path: path, Txn: id, Body: jsontext.Must(body), Patience: patience}))
+	e := &cluster.Exchange{Call: cluster.CallAbort, Path: path, Txn: id, Body: jsontext.Must(body), Patience: patience}
+	a, err := publicly(c.link.Send(ctx, e))
 	if err != nil {
 		return "", err
 	}
@@ -55,6 +56,8 @@ func (c *Client) abort(
 	}
 	if a.MayBeApplied() {
 		return "", &UnknownError{ID: id, Answer: a.Body, ClusterReason: a.Reason, message: a.Explain()}
+	} else if e.InDoubt {
+		return "", &UnknownError{ID: id, ClusterReason: a.Reason, message: a.Explain()}
 	}
 	return "", refusalOf(a.Refusal())
 }

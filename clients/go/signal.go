@@ -131,7 +131,7 @@ func (t *Transaction) Signal(ctx context.Context, saga *SagaHandle, signal Signa
 	var refusal error
 	err = t.during("a signal", func() error {
 		err := t.sendSignal(ctx, boundSignal{saga, encoded})
-		if refused := as[*RefusedError](err); refused != nil && !refused.isInDoubt && slices.Contains(notTaken, refused.Code) {
+		if refused := as[*RefusedError](err); refused != nil && slices.Contains(notTaken, refused.Code) {
 			refusal = err
 			return nil
 		}

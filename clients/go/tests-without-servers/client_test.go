@@ -71,6 +71,30 @@ func TestANewTokenGetsOneMoreTryAndEndsNoDoubt(t *testing.T) {
 	}
 }
 
+// A change whose first request has no answer is unknown, whatever refuses its retry.
+func TestTheRefusalOfARetryDoesNotDenyAnEarlierRequest(t *testing.T) {
+	for status, code := range map[int]string{404: "TV0063", 409: "TV0064", 429: "TV0065", 400: "TV0012"} {
+		var requests atomic.Int32
+		client := throughGateway(t, triumvir.Config{}, func(passage) (int, string) {
+			if requests.Add(1)%3 == 1 {
+				return 502, "{}"
+			}
+			return status, `{"code": "` + code + `", "applied": "not-applied", "retry": "no"}`
+		})
+		calls := []func() error{
+			func() error { return errorOf(client.Saga("order").Start(t.Context(), "1", nil)) },
+			func() error { return errorOf(client.Saga("order").Handle("1").Cancel(t.Context())) },
+		}
+		if status != 409 {
+			calls = append(calls, func() error { return errorOf(client.Abort(t.Context(), "0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21")) })
+		}
+		for _, call := range calls {
+			fails(t, call(), triumvir.ErrUnknown, "")
+			fails(t, call(), triumvir.ErrRefused, "")
+		}
+	}
+}
+
 func TestMistakesWithSagas(t *testing.T) {
 	client := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
 		t.Error("the client has sent", p.URL)

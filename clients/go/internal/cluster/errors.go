@@ -14,13 +14,12 @@ var (
 
 // An Error says why a request has failed. The root package turns it into the public type of its Kind.
 type Error struct {
-	Kind    error // one of the three above
-	Text    string
-	Reason  string   // the cluster's word for the problem, if it has given one
-	Answer  Answer   // which has refused, if it was one
-	Txn     string   // whose outcome is unknown
-	Down    []string // the participants of which one is down
-	InDoubt bool     // whether an earlier try of the same request may have been applied
+	Kind   error // one of the three above
+	Text   string
+	Reason string   // the cluster's word for the problem, if it has given one
+	Answer Answer   // which has refused, if it was one
+	Txn    string   // whose outcome is unknown
+	Down   []string // the participants of which one is down
 }
 
 func (e *Error) Error() string { return "triumvir: " + e.Text }

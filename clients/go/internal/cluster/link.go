@@ -150,12 +150,11 @@ func (l *Link) Fetch(ctx context.Context, e *Exchange, into any) error {
 		return err
 	case a.Status == 200:
 		return json.Unmarshal(a.Body, into)
-	case isDenial(a.Status):
-		// It says nothing about an earlier request.
+	case e.InDoubt && e.changes():
+		// The refusal of a retry says nothing about an earlier request.
 		return e.UnlessInDoubt(a.Refusal())
 	}
 	refused := a.Refusal()
-	refused.InDoubt = e.InDoubt
 	if e.Level > 0 && (a.Reason == released.UnknownPath || a.Reason == released.UnknownField) {
 		return Advise(refused, fmt.Sprint("This call needs a cluster at feature level ", e.Level))
 	}

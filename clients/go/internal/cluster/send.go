@@ -134,7 +134,8 @@ func (s *sending) judge(r reply) (_ *Answer, why string, _ error) {
 	default:
 		s.InDoubt, s.lastReason, why = s.InDoubt || a.MayBeApplied(), a.Reason, a.Explain()
 		isFinal := a.Retry != "same-request"
-		if isFinal && (a.Status < 300 || a.Status == 409 || !s.changes()) || a.Code == CodeDown && (s.HoldsLocks || s.Call == CallBegin) {
+		// For a transaction, 409 states the outcome. For a saga, it only refuses this request.
+		if isFinal && (a.Status < 300 || a.Status == 409 && s.Call != CallChange || !s.changes()) || a.Code == CodeDown && (s.HoldsLocks || s.Call == CallBegin) {
 			return a, "", nil
 		}
 		if isFinal {

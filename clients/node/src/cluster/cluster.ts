@@ -6,11 +6,10 @@ import { document } from "../common/values";
 import { onAbort } from "../common/waiting";
 import { Clock, newId } from "./clock";
 import type { CredentialPaths } from "./credentials";
-import { type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
+import { changes, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
 import { type Offering, Offers } from "./offers";
 import {
   type Commit,
-  DENIED,
   DOWN,
   type Identity,
   LEVEL,
@@ -60,8 +59,6 @@ export interface Database {
 const WITHOUT_IDENTITY = 1000;
 
 export class Cluster {
-  /** The refusals of requests of which an earlier try may have been applied. */
-  readonly doubtful = new WeakSet<Refused>();
   readonly offers = new Offers((participant) => this.askForOffer(participant));
   readonly replicas: Replicas;
   readonly transport: Transport;
@@ -210,10 +207,12 @@ export class Cluster {
   ): Promise<Outcome> {
     const path = `/v1/transactions/${id}/abort`;
     const body = withField(JSON.stringify({ participants, step, traceback }), "passed", passed);
-    const { status, answer } = await send(this, { call: "abort", method: "POST", path, body, id, ...limits });
+    const exchange: Exchange = { call: "abort", method: "POST", path, body, id, ...limits };
+    const { status, answer } = await send(this, exchange);
     const outcome = OUTCOMES[status];
     if (outcome) return outcome;
-    throw mayBeApplied(answer) ? new Unknown(explain(answer), id, answer) : new Refused(explain(answer), { answer });
+    if (!exchange.inDoubt) throw new Refused(explain(answer), { answer });
+    throw new Unknown(explain(answer), id, mayBeApplied(answer) ? answer : undefined);
   }
 
   /** Starts a saga, if and only if the transaction `id` commits. */
@@ -243,17 +242,14 @@ export class Cluster {
   async ask(exchange: Exchange): Promise<Answer> {
     const { status, answer } = await send(this, exchange);
     if (status === 200) return answer;
-    const changes = exchange.call === "change" || (exchange.call === "schedule" && exchange.method !== "GET");
-    if (answer.code === DENIED && changes && exchange.inDoubt) {
-      // It says nothing about an earlier try.
+    if (changes(exchange) && exchange.inDoubt) {
+      // The refusal of a retry says nothing about an earlier request.
       throw new Unknown(`the change may be made, so retry the call: ${explain(answer)}`, "", answer);
     }
     const { level, path } = exchange;
     const isTooNew = level ? /^unknown-(path|field)$/.test(String(answer.reason)) : predatesPaths(answer, path);
     const message = isTooNew ? `${needsLevel("this request", level)} (${answer.detail})` : explain(answer);
-    const refusal = new Refused(message, { answer });
-    if (exchange.inDoubt) this.doubtful.add(refusal);
-    throw refusal;
+    throw new Refused(message, { answer });
   }
 
   private log(level: "warn" | "error", message: string): void {

@@ -35,13 +35,9 @@ const SIGNS = {
   describe: "state",
   change: "state",
 };
-// The calls that change something, so that a lost answer leaves doubt.
-const CHANGES = ["commit", "abort", "change"];
 // The calls that come several times a second, and whose callers warn by themselves.
 const FREQUENT = ["renew", "heartbeat"];
 const ELECTION_MAX = 10_000;
-// The statuses with which their answers state the outcome.
-const DECIDED = [200, 202, 409];
 // With these statuses below 500, a gateway says that it has given up waiting or is busy.
 const GATEWAY_FAILURES = [408, 429, 499];
 
@@ -61,6 +57,10 @@ export interface Exchange extends Request {
   /** Whether it may have been applied. A refusal says nothing about the times before. */
   inDoubt?: boolean;
 }
+
+/** Whether the request changes something, so that a lost answer leaves doubt. */
+export const changes = ({ call, method }: Exchange): boolean =>
+  ["commit", "abort", "change", "schedule"].includes(call) && method !== "GET";
 
 export interface Final {
   status: number;
@@ -100,7 +100,7 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
       replicas.unanswered(replica, reply.wasSent && !signal?.aborted);
       signal?.throwIfAborted();
       const hint = `${reply.reason}: is this the HTTP address of a replica?`;
-      if (wrong.size && !CHANGES.includes(call)) throw new Refused(hint, { answer: {} });
+      if (wrong.size && !changes(exchange)) throw new Refused(hint, { answer: {} });
       if (wrong.size === replicas.all.length) throw new Unknown(hint, id);
     } else {
       const { status, answer } = reply;
@@ -112,7 +112,8 @@ export async function send(cluster: Cluster, exchange: Exchange): Promise<Final>
         return reply;
       }
       if (answer.retry !== "same-request") {
-        if (DECIDED.includes(status) || !CHANGES.includes(call)) return reply;
+        // For a transaction, 409 states the outcome. For a saga, it only refuses this request.
+        if (status < 300 || (status === 409 && id) || !changes(exchange)) return reply;
         refusal ??= reply;
       }
       reason = explain(answer);

@@ -108,7 +108,7 @@ async function sendFromStep(state: State, signal: Signal, abort = state.signal):
   try {
     await sent;
   } catch (error) {
-    if (error instanceof Refused && NOT_TAKEN.test(error.code ?? "") && !cluster.doubtful.has(error)) throw error;
+    if (error instanceof Refused && NOT_TAKEN.test(error.code ?? "")) throw error;
     state.failed(SIGNAL, error);
     if (!(error instanceof Unknown)) throw error;
     throw new Unavailable(`nothing is committed: a signal for ${signal.saga} had no answer`);

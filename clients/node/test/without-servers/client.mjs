@@ -38,6 +38,24 @@ test("without an answer, the error says that the proxy is not used", async (test
   await assert.rejects(newClient({ replicas: [closing], patience: 0 }).transact(assert.fail), isExplained);
 });
 
+test("a change whose first request has no answer is unknown, whatever refuses its retry", async (test) => {
+  for (const [code, status] of Object.entries({ TV0063: 404, TV0064: 409, TV0065: 429, TV0012: 400 })) {
+    let requests = 0;
+    const refusal = JSON.stringify({ code, applied: "not-applied", retry: "no" });
+    const replica = await serve(test, (_, response) =>
+      requests++ % 3 ? response.writeHead(status).end(refusal) : response.writeHead(502).end(),
+    );
+    const client = newClient({ replicas: [replica] });
+    const order = client.saga("order");
+    const calls = [() => order.start(1), () => order.handle(1).cancel(), () => order.unschedule("daily")];
+    if (status !== 409) calls.push(() => client.abort("0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21"));
+    for (const call of calls) {
+      await assert.rejects(call, imported.Unknown);
+      await assert.rejects(call, imported.Refused);
+    }
+  }
+});
+
 test("the id of a message", () => {
   const bytes = (all) => Object.fromEntries(Object.entries(all).map(([name, value]) => [name, Buffer.from(value)]));
   const kafka = (headers) => ({

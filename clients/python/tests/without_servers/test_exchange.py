@@ -120,6 +120,23 @@ def test_a_refusal_waits_for_the_request_that_is_still_open(monkeypatch, late, e
     assert replicas.asked() == "ab"
 
 
+@pytest.mark.parametrize(("status", "code"), [(404, "TV0063"), (409, "TV0064"), (429, "TV0065"), (400, "TV0012")])
+def test_the_refusal_of_a_retry_does_not_deny_an_earlier_request(status: int, code: str) -> None:
+    """A change whose first request has no answer is unknown, whatever refuses its retry."""
+    calls = [
+        lambda cluster: Requests(cluster).start("order/1", "null", None),
+        lambda cluster: Requests(cluster).cancel("order/1"),
+        lambda cluster: Requests(cluster).unschedule("order/daily"),
+        *[lambda cluster: cluster.abort("0198c1f0-7a55-7d2e-9c11-3f5b0a4e6c21", [], 60)] * (status != 409),
+    ]
+    refusal = answer(status, {**FORBIDDEN, "code": code})
+    for call in calls:
+        for first, error in (NoAnswer("gone"), Unknown), (NoAnswer("refused", was_sent=False), Refused):
+            replicas = Replicas(lambda request, first=first: first if request.replica == "a:1" else refusal)
+            with pytest.raises(error):
+                run(call(replicas.cluster))
+
+
 def test_a_timeout_of_the_caller_leaves_a_replica_that_hangs():
     replicas = Replicas(lambda _: None)
     steps = replicas.cluster.draw()

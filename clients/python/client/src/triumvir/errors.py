@@ -76,8 +76,6 @@ class Refused(Error):
 
     # The package's own always have an `answer`, if only an empty one. They undo no saga.
     _is_ours = False
-    # Whether an earlier try of the same request may have been applied.
-    _is_in_doubt = False
 
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
         super().__init__(message)

@@ -248,10 +248,11 @@ class Cluster:
         body = (ENCODER.encode if step and "later" in step else json.dumps)({"participants": [*participants], **report})
         if passed:
             body = f'{body[:-1]},"passed":{passed}}}'
-        status, answer = yield from self.send(Exchange("abort", checked_id(txn), body, patience))
+        exchange = Exchange("abort", checked_id(txn), body, patience)
+        status, answer = yield from self.send(exchange)
         if status not in OUTCOMES:
-            if maybe_applied(answer):
-                raise Unknown(explain(answer), answer, id=txn)
+            if exchange.in_doubt:
+                raise Unknown(explain(answer), answer if maybe_applied(answer) else None, id=txn)
             raise Refused(explain(answer), answer)
         return OUTCOMES[status]
 

@@ -6,7 +6,7 @@ import json
 import uuid
 from urllib.parse import quote, urlencode
 
-from ..errors import DENIED, NEEDS_LEVEL, Refused, Unknown
+from ..errors import NEEDS_LEVEL, Refused, Unknown
 from ..steps import Steps
 from . import released
 from .data import DEPLOY_LEVEL, FIELDS_LEVEL, VISIT_LEVEL, Document, Signal
@@ -111,15 +111,13 @@ class Requests:
     def _ask(self, exchange: Exchange, level: int = VISIT_LEVEL) -> Steps[Document]:
         """The error names the feature level `level` if the cluster does not know the request."""
         status, answer = yield from self._cluster.send(exchange)
-        if answer.get("code") == DENIED and exchange.in_doubt and exchange.call in CHANGING:
-            # It says nothing about an earlier try.
+        if status != 200 and exchange.in_doubt and exchange.call in CHANGING:
+            # The refusal of a retry says nothing about an earlier request.
             raise Unknown(f"the change may be made, and the call can be retried: {explain(answer)}", answer)
         if status != 200:
             is_older = answer.get("reason") in ("unknown-path", "feature-level")
             is_older |= answer.get("field") in NEWER_FIELDS[level]
-            refused = Refused(f"{NEEDS_LEVEL.format('this request', level)}: " * is_older + explain(answer), answer)
-            refused._is_in_doubt = exchange.in_doubt
-            raise refused
+            raise Refused(f"{NEEDS_LEVEL.format('this request', level)}: " * is_older + explain(answer), answer)
         return answer
 
 

@@ -41,8 +41,6 @@ Reply = tuple[int, dict[str, Any]]
 
 # The calls that change something, so that an unanswered one leaves doubt.
 CHANGING = ("commit", "abort", "change", "schedule")
-# The statuses with which an answer states the outcome.
-DECIDED = (200, 202, 409)
 # A field that tells the answer of a replica from that of a gateway. Each error has `retry`.
 SIGNS: dict[Call, str] = {
     "begin": "participants",
@@ -201,7 +199,8 @@ class Sending:
         if content.get("retry") == "same-request":
             self.replicas.failed(replica, is_silent=False, was_reached=True)
             self.failed(explain(content), content)
-        elif answer.status in DECIDED or exchange.call not in CHANGING:
+        # For a transaction, 409 states the outcome. For a saga, it only refuses this request.
+        elif answer.status < 300 or (answer.status == 409 and exchange.txn) or exchange.call not in CHANGING:
             return answer.status, content
         else:
             self.refusal = answer.status, content

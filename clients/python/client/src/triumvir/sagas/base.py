@@ -144,7 +144,7 @@ def send_from_step(signal: Signal, step: Branches) -> Steps[Refused | None]:
     except Unknown as error:
         raise Unavailable(f"nothing is committed: the signal for {signal.saga} had no answer") from error
     except Refused as error:
-        if error.code not in NOT_TAKEN or error._is_in_doubt:
+        if error.code not in NOT_TAKEN:
             raise
         return error
     step._state.commit.sent_signals += 1
