@@ -1,6 +1,7 @@
 //! `triumvir saga retry`, `cancel`, `terminate`, `move` and `skip`, which act on one saga or on many.
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt as _, stream};
 use serde_json::json;
@@ -178,7 +179,12 @@ pub(super) async fn run(
         }
         .into());
     }
-    let requests = stream::iter(&chosen).map(|saga| verb.send_to(client, saga));
+    // After a failure, no further request is sent. Those that are under way may still take effect, so they are awaited.
+    let (has_failed, mut failures) = (AtomicBool::new(false), Vec::new());
+    let unsent = chosen
+        .iter()
+        .take_while(|_| !has_failed.load(Ordering::Relaxed));
+    let requests = stream::iter(unsent).map(|saga| verb.send_to(client, saga));
     let mut answers = requests.buffer_unordered(AT_ONCE);
     let (mut accepted, mut refusals, mut cancels) = (0, Vec::new(), Cancels::default());
     while let Some(answer) = answers.next().await {
@@ -189,21 +195,19 @@ pub(super) async fn run(
             }
             // It has ended, has passed its pivot, or does not fit the plan.
             Err(failure)
-                if failure.code == Code::SagaConflict
+                if (failure.code, failure.applied) == (Code::SagaConflict, Applied::NotApplied)
                     && matches!(verb, Verb::Cancel(_) | Verb::Terminate(_) | Verb::Move(_)) =>
             {
                 refusals.push(failure)
             }
-            Err(failure) if accepted == 0 => return Err(Failure::from(failure).into()),
             Err(failure) => {
-                let next = format!(
-                    "at least {accepted} of {all} were {done}; run the command again for the rest"
-                );
-                return Err(Failure::from(failure.with_applied(Applied::Unknown))
-                    .next(next)
-                    .into());
+                has_failed.store(true, Ordering::Relaxed);
+                failures.push(failure);
             }
         }
+    }
+    if let Some(failure) = failures.into_iter().max_by_key(|one| one.applied) {
+        return Err(stopped(failure, accepted, &format!("{all} were {done}")).into());
     }
     let refused = refusals.len() as u64;
     let mut counts = json!({ done: accepted });
@@ -227,4 +231,14 @@ pub(super) async fn run(
     }
     output.show(&counts, || format!("{text}{remark}"))?;
     Ok(Exit::Ok.into())
+}
+
+/// The failure that has ended a command after it had changed `accepted` sagas.
+fn stopped(failure: triumvir_client::Failure, accepted: u64, of: &str) -> Failure {
+    match accepted {
+        0 => failure.into(),
+        _ => Failure::from(failure.with_applied(Applied::Unknown)).next(format!(
+            "at least {accepted} of {of}; run the command again for the rest"
+        )),
+    }
 }
