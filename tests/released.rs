@@ -2,6 +2,7 @@
 //! were written for it keep working. `released/` has these files and the interfaces. docs/internals/releasing.md says how to add to them.
 
 mod backups;
+mod commits;
 mod dumps;
 mod flows;
 mod folders;
@@ -17,6 +18,7 @@ mod sagas;
 mod servers;
 mod upgrade;
 mod votes;
+mod webhooks;
 
 use std::path::PathBuf;
 

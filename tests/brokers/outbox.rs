@@ -13,7 +13,7 @@ mod repairs;
 pub(crate) mod rig;
 mod rust;
 mod twins;
-mod webhooks;
+pub(crate) mod webhooks;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};

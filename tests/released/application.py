@@ -1,4 +1,4 @@
-"""The application of outboxes.rs and markers.rs. It does the same in PostgreSQL and in MariaDB.
+"""The application of outboxes.rs, markers.rs and commits.rs. It does the same in PostgreSQL and in MariaDB.
 
 A release's package runs it to write the recorded tables, and today's package to go on with them. Its arguments are the
 replicas, the URLs of both databases, the name of a command, and the arguments of that.
@@ -6,6 +6,7 @@ replicas, the URLs of both databases, the name of a command, and the arguments o
 
 import sys
 import threading
+import uuid
 from contextlib import ExitStack, suppress
 from urllib.parse import urlsplit
 
@@ -135,4 +136,27 @@ def finish():
     assert not repeated, f"marked steps have run again: {repeated}"
 
 
-{"send": send, "receive": receive, "leave": leave, "finish": finish}[COMMAND](*ARGUMENTS)
+def commit_alone():
+    """Commits in one phase, and settles a key that nobody has used. The table `outcomes` gets both ids."""
+    alone = Triumvir(REPLICAS.split(","), databases=DATABASES, patience=PATIENCE, one_phase=True)
+    for name, connect in DATABASES.items():
+        with alone.begin() as transaction, transaction.at(name) as connection:
+            connection.cursor().execute("insert into sold values (%s)", [str(uuid.uuid7())])
+        unused = transaction.id[:-12] + "0" * 12
+        with connect() as connection:
+            rows = [(transaction.id, "committed"), (unused, alone.abort(unused))]
+            connection.cursor().executemany("insert into outcomes values (%s, %s)", rows)
+            connection.commit()
+
+
+def settle():
+    """Compares the outcome of each id in the table `outcomes` with the package's answer."""
+    for connect in DATABASES.values():
+        with connect() as connection:
+            cursor = connection.cursor()
+            cursor.execute("select id from outcomes order by outcome")
+            assert [client.abort(txn) for (txn,) in cursor.fetchall()] == ["aborted", "committed"]
+
+
+COMMANDS = {function.__name__: function for function in (send, receive, leave, finish, commit_alone, settle)}
+COMMANDS[COMMAND](*ARGUMENTS)

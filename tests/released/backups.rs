@@ -11,7 +11,7 @@ use super::recorded::{self, Network};
 use super::{ABORTED, ENDED, TIME, file, sagas, setup, to_record};
 
 const BEFORE_SAGAS: [&str; 1] = ["3045b71"];
-const RELEASES: [&str; 2] = ["634e3262", "ebf3a2f2"];
+const RELEASES: [&str; 3] = ["634e3262", "ebf3a2f2", "c0bf932b"];
 
 /// Saves a cluster that has a commit, an abort, open sagas, an owed commit, and an action of an operator.
 async fn write(backup: &Path) -> anyhow::Result<()> {

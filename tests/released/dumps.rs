@@ -45,7 +45,9 @@ async fn write(dump: &mut Command, file: &Path) -> anyhow::Result<()> {
 /// Loads what [`save`] has written into new servers.
 pub(super) async fn load(databases: &Databases, archive: &Path) -> anyhow::Result<()> {
     let [postgres, mariadb] = files(archive).map(std::fs::read_to_string);
-    databases.each([&postgres?, &mariadb?]).await.map(drop)
+    // mariadb-dump writes times in UTC.
+    let mariadb = format!("set time_zone = '+00:00'; {}", mariadb?);
+    databases.each([&postgres?, &mariadb]).await.map(drop)
 }
 
 /// Starts a cluster on loaded dumps. The journals of the participants in `moved` remember their PostgreSQL server, so they
@@ -62,11 +64,18 @@ pub(super) async fn start(system: &mut System, moved: &[&str]) -> anyhow::Result
     Ok(system.cluster.wait_ready().await?)
 }
 
-/// The statement with which the program under test defines `triumvir_outbox` in this kind of database.
-pub(super) async fn outbox_table(kind: &str) -> anyhow::Result<String> {
-    let printed = run(&["outbox", "table", kind]).await?.stdout;
+/// The SQL that `triumvir outbox COMMAND` of the program under test prints for this kind of database.
+pub(super) async fn outbox_sql(command: &str, kind: &str) -> anyhow::Result<String> {
+    let printed = run(&["outbox", command, kind]).await?.stdout;
     let printed: serde_json::Value = serde_json::from_str(&printed)?;
     Ok(printed["sql"].as_str().context("no statement")?.to_owned())
+}
+
+/// Runs that SQL in both databases.
+pub(super) async fn define_outbox(databases: &Databases, command: &str) -> anyhow::Result<()> {
+    let [postgres, mariadb] = DATABASES.map(|kind| outbox_sql(command, kind));
+    let (postgres, mariadb) = tokio::try_join!(postgres, mariadb)?;
+    databases.each([&postgres, &mariadb]).await.map(drop)
 }
 
 /// `application.py` with these arguments, and with the Python package of this checkout.

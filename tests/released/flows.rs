@@ -14,7 +14,7 @@ use triumvir_tests::{DEADLINE, PARTICIPANTS, System, replicas, wait};
 use super::recorded::{self, Network};
 use super::{file, setup, to_record};
 
-const RELEASES: [&str; 2] = ["level-9", "ebf3a2f2"];
+const RELEASES: [&str; 3] = ["level-9", "ebf3a2f2", "c0bf932b"];
 /// The snapshots in this archive may still contain the sagas, so that a replica starts with them in memory.
 const ALSO_IN_SNAPSHOT: &str = "level-9";
 

@@ -14,8 +14,8 @@ use super::{ABORTED, ENDED, OPEN, OPEN_XID, file, sagas, setup, to_record};
 
 /// The archives without sagas. Format 4 is that of 904c7ce. Format 5 is from its first days, and from 3045b71.
 const BEFORE_SAGAS: [&str; 3] = ["format-4", "format-5", "3045b71"];
-/// The later ones, without RabbitMQ and a service. 634e3262 has feature level 7, and ebf3a2f2 level 10.
-const RELEASES: [&str; 2] = ["634e3262", "ebf3a2f2"];
+/// The later ones, without RabbitMQ and a service. 634e3262 has feature level 7, ebf3a2f2 level 10, and c0bf932b level 17.
+const RELEASES: [&str; 3] = ["634e3262", "ebf3a2f2", "c0bf932b"];
 
 /// Some have voted YES. There is no decision, so its message is never published.
 const UNDECIDED: TxnId = TxnId::from_u128(0x0198_c1f0_7a55_7d2e_9c11_3f5b_0a4e_6c24);

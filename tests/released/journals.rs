@@ -12,8 +12,8 @@ use super::recorded::{self, Network};
 use super::servers::{DATABASES, Databases, MESSAGES, published_in_nats, start_nats};
 use super::{ENDED, OPEN, OPEN_XID, dumps, file, setup, to_record};
 
-/// Their tables have format 1.
-const RELEASES: [&str; 2] = ["634e3262", "ebf3a2f2"];
+/// Their tables have format 1, except those of c0bf932b for the participant in MariaDB, which have format 2.
+const RELEASES: [&str; 3] = ["634e3262", "ebf3a2f2", "c0bf932b"];
 /// The journals of this release do not remember in which database they were written.
 const WITHOUT_PLACE: &str = "634e3262";
 

@@ -15,7 +15,7 @@ use super::recorded::{self, Network};
 use super::servers::{DATABASES, Databases};
 use super::{file, setup, to_record};
 
-const RELEASES: [&str; 1] = ["ebf3a2f2"];
+const RELEASES: [&str; 2] = ["ebf3a2f2", "c0bf932b"];
 
 const ARCHIVE: &str = "markers.tar.gz";
 

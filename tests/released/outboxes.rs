@@ -8,12 +8,12 @@ use triumvir_client::{SagaPlan, SagaState, SagaStep};
 use triumvir_testkit::{Nats, ProcessName};
 use triumvir_tests::{DEADLINE, Setup, System, replicas, wait};
 
-use super::dumps::{self, outbox_table, run_application};
+use super::dumps::{self, run_application};
 use super::recorded::{self, Network};
 use super::servers::{DATABASES, Databases, published_in_nats, start_nats};
 use super::{TIME, file, setup, to_record};
 
-const RELEASES: [&str; 1] = ["ebf3a2f2"];
+const RELEASES: [&str; 2] = ["ebf3a2f2", "c0bf932b"];
 
 const ARCHIVE: &str = "outboxes.tar.gz";
 
@@ -45,8 +45,7 @@ fn join(databases: &Databases, nats: &Nats) -> Setup {
 /// Kills each relay in its second batch, whose messages are published all the same, adds rows, and saves the tables and directories.
 async fn write(archive: &Path) -> anyhow::Result<()> {
     let (databases, nats) = tokio::try_join!(Databases::start(), start_nats())?;
-    let tables = tokio::try_join!(outbox_table("postgres"), outbox_table("mariadb"))?;
-    databases.each([&tables.0, &tables.1]).await?;
+    dumps::define_outbox(&databases, "table").await?;
     let mut setup = join(&databases, &nats);
     // The copies run apart, so that a failpoint does not kill a replica.
     for (name, (point, _)) in DATABASES.into_iter().zip(DEATHS) {

@@ -9,7 +9,7 @@ use triumvir_tests::{PARTICIPANTS, System, replicas};
 use super::recorded::{self, Network};
 use super::{ENDED, file, setup, to_record};
 
-const RELEASES: [&str; 1] = ["level-13"];
+const RELEASES: [&str; 2] = ["level-13", "c0bf932b"];
 
 fn txns() -> impl Iterator<Item = TxnId> {
     (0..150).map(|number| TxnId::from_u128(ENDED.as_u128() + number))

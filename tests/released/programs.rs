@@ -15,7 +15,7 @@ use tokio::process::Command;
 use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, System, binary, path, python};
 use triumvir_transport::Role;
 
-use super::dumps::outbox_table;
+use super::dumps::outbox_sql;
 
 /// The lane `upgrade` runs these tests with the server of an earlier release, too. There, each hosted participant needs a
 /// port and a certificate of its own.
@@ -30,7 +30,7 @@ async fn open_shop() -> anyhow::Result<Shop> {
 /// The same shop with an outbox in `orders`. The program of 634e3262 cannot serve it.
 async fn open_shop_with_outbox() -> anyhow::Result<Shop> {
     let server = Shop::server(&[]).await?;
-    let table = outbox_table("postgres").await?;
+    let table = outbox_sql("table", "postgres").await?;
     server.psql("orders", &["set role app", &table]).await?;
     let setup = setup()
         .databases(Shop::urls(&server))

@@ -27,6 +27,7 @@ pub(super) enum Network {
     Markers = 11,
     Outcomes = 12,
     Votes = 13,
+    Webhooks = 14,
 }
 
 /// A cluster of which no process runs yet. Only one can run in a network at a time.

@@ -11,7 +11,7 @@ use triumvir_transport::Role;
 use super::recorded::{self, Network};
 use super::{file, setup, to_record};
 
-const RELEASES: [&str; 2] = ["level-10", "ebf3a2f2"];
+const RELEASES: [&str; 3] = ["level-10", "ebf3a2f2", "c0bf932b"];
 
 /// Only an encrypted cluster knows its callers. The data does not depend on the CA.
 async fn cluster(setup: Setup) -> anyhow::Result<Cluster> {

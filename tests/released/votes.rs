@@ -14,8 +14,7 @@ use super::servers::{DATABASES, Databases};
 use super::{ENDED, OPEN, dumps, file, setup, to_record};
 use crate::databases::mariadb::depot;
 
-/// No release has this format yet.
-const RELEASES: [&str; 1] = ["level-14"];
+const RELEASES: [&str; 2] = ["level-14", "c0bf932b"];
 
 const ARCHIVE: &str = "votes.tar.gz";
 
