@@ -18,6 +18,7 @@ use self::background::Background;
 use self::forcing::Backlog;
 use crate::changes::ChangeLog;
 use crate::error::{OpenError, StorageError};
+use crate::folder::OpenDirectory;
 use crate::remote::Remote;
 use crate::steps::Steps;
 use crate::write_ahead::{CheckpointMode, WalBackend};
@@ -100,7 +101,7 @@ struct Inner {
     remote: OnceLock<Arc<dyn Remote>>,
     /// The lock on the data folder. This field must be dropped after `database`: as soon as the
     /// lock is free, another process may write to the files, so redb must have closed them before.
-    _lock: Option<File>,
+    directory: Option<OpenDirectory>,
 }
 
 impl Database {
@@ -122,7 +123,10 @@ impl Database {
         })?;
         let main = backend(&path, open_file(&path)?)?;
         let changes = folder.join(CHANGES_NAME);
-        let changes = backend(&changes, open_file(&changes)?)?;
+        let file = open_file(&changes)?;
+        let directory = OpenDirectory::new(lock, &[&path, &changes, &log, &other])
+            .map_err(|error| io_error(folder, error))?;
+        let changes = backend(&changes, file)?;
         // The directory entries must be durable before the first write is reported as durable.
         File::open(folder)
             .and_then(|folder| folder.sync_all())
@@ -143,7 +147,7 @@ impl Database {
         Self::create(
             backend,
             Some((changes, background)),
-            Some(lock),
+            Some(directory),
             &path,
             options,
         )
@@ -210,7 +214,7 @@ impl Database {
     fn create(
         backend: impl StorageBackend,
         changes: Option<(ChangeLog, Background)>,
-        lock: Option<File>,
+        directory: Option<OpenDirectory>,
         path: &Path,
         options: &Options,
     ) -> Result<Self, OpenError> {
@@ -227,7 +231,7 @@ impl Database {
         }
         let database = redb::Database::builder()
             .set_cache_size(options.cache_bytes)
-            .set_check_integrity_on_open(lock.is_some())
+            .set_check_integrity_on_open(directory.is_some())
             .create_with_backend(backend)
             .map_err(|error| open_error(path, error))?;
         let storage_error = |source| OpenError::Storage {
@@ -248,7 +252,7 @@ impl Database {
                 cache_bytes: options.cache_bytes,
                 steps: OnceLock::new(),
                 remote: OnceLock::new(),
-                _lock: lock,
+                directory,
             }),
         };
         let found = this.format_version().map_err(storage_error)?;
@@ -339,6 +343,12 @@ impl Database {
         self.end_background()?;
         self.catch_up(&mut self.backlog())?;
         Ok(self.inner.database.begin_write()?)
+    }
+
+    /// Fails if the files are no longer in the data directory.
+    pub(crate) fn check_directory(&self) -> Result<(), StorageError> {
+        let directory = self.inner.directory.as_ref();
+        directory.map_or(Ok(()), OpenDirectory::check)
     }
 
     /// Lets the caller write instead of a thread. Call this before the writer starts.

@@ -52,7 +52,7 @@ struct Queue {
     delayed: usize,
     /// When the first delayed submission in `items` must be forced.
     delayed_until: Option<Instant>,
-    /// Whether the thread waits without a timeout.
+    /// Whether the thread may wait for longer than [`Limits::delay`].
     sleeps: bool,
     closing: bool,
     /// When the thread took the batch that it is writing.

@@ -1,9 +1,9 @@
-//! Disks that are full, or that report an error from an fsync.
+//! Disks that are full, that report an error from an fsync, or that lose the files of a running process.
 
 use anyhow::ensure;
 use triumvir_client::put;
 use triumvir_testkit::{Limits, ProcessName};
-use triumvir_tests::{FIRST, Load, Setup, System, stock};
+use triumvir_tests::{FIRST, Load, Setup, System, replicas, stock};
 
 use super::expect_exit;
 
@@ -74,6 +74,36 @@ async fn the_disk_is_named_if_replication_stops_first() -> anyhow::Result<()> {
     expect_exit(&mut system, &follower, "TV0035", "Input/output error").await?;
     system.restart_missing().await?;
     load.end(&system).await
+}
+
+/// Proves: replicas whose directories are deleted confirm nothing more, because no restart would find it. They exit, and so
+/// does a participant that has no work when one of its files is replaced.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_without_its_data_directory_stops() -> anyhow::Result<()> {
+    const WORDS: &str = "was deleted, moved or replaced";
+    let mut system = System::start().await?;
+    let file = system
+        .cluster
+        .slot(&stock())?
+        .folder()
+        .join("triumvir.redb");
+    std::fs::copy(&file, file.with_extension("copy"))?;
+    std::fs::rename(file.with_extension("copy"), file)?;
+    for replica in replicas() {
+        std::fs::remove_dir_all(system.cluster.slot(&replica)?.folder())?;
+    }
+    let client = system.client.clone();
+    let sagas = client.sagas();
+    let exits = async {
+        for process in replicas().into_iter().chain([stock()]) {
+            expect_exit(&mut system, &process, "TV0036", WORDS).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        Ok(started) = sagas.start("order/1", 0) => anyhow::bail!("confirmed: {started:?}"),
+        exited = exits => exited,
+    }
 }
 
 /// The largest file on the small disk: enough for the start and for the write-ahead log.

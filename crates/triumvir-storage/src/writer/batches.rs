@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{Item, Shared, Urgency, Write};
 use crate::batch::WriteBatch;
@@ -14,6 +14,8 @@ use crate::failpoint;
 
 /// A batch with more submissions than this shows that others follow closely.
 const CROWD: usize = 4;
+/// How often a writer without work checks its data directory.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// State of the writer thread.
 pub(crate) struct WriterThread {
@@ -42,8 +44,8 @@ impl WriterThread {
         let _ = self.database.end_background();
     }
 
-    /// Waits until something must be forced. Returns false when the writer is closed and everything
-    /// is written.
+    /// Waits until something must be written, or the data directory is gone. Returns false when the writer is closed and
+    /// everything is written.
     fn wait(&self) -> bool {
         let mut queue = self.shared.lock();
         // The first wait ends in time for a delayed submission, which then need not wake the thread.
@@ -51,17 +53,20 @@ impl WriterThread {
         while !queue.has_ended() && !queue.is_due(&self.shared.limits) {
             let until = queue.delayed_until.or(first.take());
             queue.sleeps = until.is_none();
-            queue = match until {
-                None => {
-                    let woken = self.shared.wake.wait(queue);
-                    woken.unwrap_or_else(PoisonError::into_inner)
+            let left = until.map_or(CHECK_EVERY, |at| {
+                at.saturating_duration_since(Instant::now())
+            });
+            let woken = self.shared.wake.wait_timeout(queue, left);
+            let (woken, waited) = woken.unwrap_or_else(PoisonError::into_inner);
+            queue = woken;
+            if until.is_none() && waited.timed_out() {
+                // A disk that hangs must not block those who submit.
+                drop(queue);
+                if self.database.check_directory().is_err() {
+                    return true;
                 }
-                Some(until) => {
-                    let left = until.saturating_duration_since(Instant::now());
-                    let woken = self.shared.wake.wait_timeout(queue, left);
-                    woken.unwrap_or_else(PoisonError::into_inner).0
-                }
-            };
+                queue = self.shared.lock();
+            }
         }
         !queue.has_ended()
     }
@@ -76,7 +81,8 @@ impl WriterThread {
     pub(crate) fn write_batch(&self) -> Option<usize> {
         let mut batch = self.take_batch();
         let count = batch.len();
-        let failure = match self.commit(&mut batch) {
+        let committed = self.commit(&mut batch);
+        let failure = match committed.and_then(|()| self.database.check_directory()) {
             Ok(()) => {
                 let mut items = batch.into_iter();
                 let mut callbacks = items.by_ref().filter_map(|item| item.done);
