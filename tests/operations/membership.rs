@@ -7,7 +7,7 @@ mod rights;
 
 use anyhow::ensure;
 use triumvir_testkit::ProcessName;
-use triumvir_tests::{Decision, Load, Setup, System};
+use triumvir_tests::{Decision, FIRST, Load, Setup, System, wait};
 
 /// Proves: a fourth replica that was added, started with the printed command and promoted takes
 /// part in the majority. When one of the old replicas is dead, every commit needs the fourth
@@ -135,4 +135,23 @@ async fn a_learner_is_not_promoted_too_early() -> anyhow::Result<()> {
     system.cluster.remove_slot(&fifth)?;
     system.wait_voters(&[1, 2, 3, 4]).await?;
     system.check_outcome(pending, Decision::Commit).await
+}
+
+/// Proves: a longer `--initial-cluster` does not let a cluster of one pass for a cluster of three.
+#[tokio::test(flavor = "multi_thread")]
+async fn listed_replicas_that_were_never_members_are_a_finding() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::new().one_replica()).await?;
+    system.cluster.kill(&FIRST).await?;
+    for id in [2, 3] {
+        system.cluster.add_slot(ProcessName::Replica(id))?;
+    }
+    system.cluster.restart(&FIRST)?;
+    wait("the finding", async || {
+        let findings = system.wait_status(&FIRST).await?.findings;
+        let found = findings.iter().any(|one| {
+            one.kind == "replica-list-ignored" && one.critical && one.cause.contains("3=")
+        });
+        Ok(found.then_some(()).ok_or(findings))
+    })
+    .await
 }

@@ -9,6 +9,7 @@ pub(crate) const UNREACHABLE: &str = "replica-unreachable";
 pub const NO_ACCESS: &str = "replica-no-access";
 pub(crate) const REFUSED: &str = "certificate-refused";
 pub(crate) const TOKEN_REFUSED: &str = "token-refused";
+const LIST_IGNORED: &str = "list-ignored";
 
 /// A replica that has not answered the leader for so long is unreachable.
 const SILENT_MILLIS: u64 = 3_000;
@@ -206,9 +207,15 @@ fn problem(status: &StatusResponse, problem: &ReplicaProblem) -> Finding {
             "has changes in its file that it cannot reload",
             "restart it while all other replicas are ready",
         ),
+        LIST_IGNORED => (
+            "lists replicas that are not members. The cluster tolerates fewer failures than its settings say",
+            "add each with `triumvir cluster add ID=HOST:PORT`, or remove it from initial_cluster and restart the replica",
+        ),
         _ => ("has a problem", "read its log"),
     };
-    warning(
+    let is_critical = problem.problem == LIST_IGNORED;
+    let finding = if is_critical { critical } else { warning };
+    finding(
         &format!("replica-{}", problem.problem),
         &subject(replica),
         &format!("replica {replica} {what}"),

@@ -166,6 +166,11 @@ impl Judge {
             self.rollout
                 .problems(&self.shared.survey(), &hosted, &standing),
         );
+        // A replica that lags behind may not know the latest members.
+        if no_leader.is_none() && !problems.contains_key(&(own, Problem::CatchingUp)) {
+            let strangers = self.never_members();
+            problems.extend(strangers.map(|detail| ((own, Problem::ListIgnored), detail)));
+        }
         problems.extend(self.behind(&status));
         problems.extend(self.wrong_clocks());
         let had_leader = match no_leader {
@@ -178,6 +183,26 @@ impl Judge {
             problems,
         };
         self.publish(health, &status);
+    }
+
+    /// Names the replicas of `initial_cluster` that have never been members. A replica with `--replica auto` can have
+    /// another id than the list gives its address.
+    fn never_members(&self) -> Option<String> {
+        let members = self.log.members();
+        let members: Vec<_> = members.voters.iter().chain(&members.learners).collect();
+        let listed = self.shared.config.initial_cluster.members().iter();
+        let strangers = listed.filter(|&(id, address)| {
+            let mut members = members.iter();
+            !self.log.is_removed(*id)
+                && !members.any(|(known, member)| *known == id || member.address == *address)
+        });
+        let strangers: Vec<_> = strangers.map(|(id, at)| format!("{id}={at}")).collect();
+        (!strangers.is_empty()).then(|| {
+            let strangers = strangers.join(", ");
+            format!(
+                "initial_cluster only counts when a cluster is formed. Never added: {strangers}"
+            )
+        })
     }
 
     /// Why no leader can get a decision of this replica stored.

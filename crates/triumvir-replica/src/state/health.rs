@@ -34,6 +34,8 @@ pub(crate) enum Problem {
     NotReloaded,
     /// Its file has changes that only a restart puts into effect.
     NeedsRestart,
+    /// Its `initial_cluster` names replicas that have never been members.
+    ListIgnored,
 }
 
 impl Problem {
@@ -77,6 +79,7 @@ impl Problem {
             Self::SettingsDiffer => "settings-differ",
             Self::NotReloaded => "not-reloaded",
             Self::NeedsRestart => "needs-restart",
+            Self::ListIgnored => "list-ignored",
         }
     }
 }
