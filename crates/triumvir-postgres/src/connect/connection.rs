@@ -113,11 +113,19 @@ pub(crate) struct Found {
     pub(crate) route: String,
 }
 
+/// The server process of a connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Backend {
+    pub(crate) pid: i32,
+    /// When it began. Later, or on another server, another process can have its number. Empty unless the connection works for
+    /// a session of the adapter.
+    pub(crate) since: String,
+}
+
 /// An open connection. When it is dropped, it is closed at once, even while a statement runs.
 pub struct Connection {
     pub(crate) client: Client,
-    /// The server process of this connection.
-    pub(crate) pid: i32,
+    pub(crate) backend: Backend,
     /// Whether the session acts as another role than the one that has logged in: `ALTER ROLE … SET role`.
     has_other_role: bool,
     /// Where it leads.
@@ -132,7 +140,7 @@ pub struct Connection {
 impl std::fmt::Debug for Connection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Connection")
-            .field("pid", &self.pid)
+            .field("pid", &self.backend.pid)
             .finish_non_exhaustive()
     }
 }
@@ -305,7 +313,7 @@ impl Server {
         });
         let mut connection = Connection {
             client,
-            pid: 0,
+            backend: Backend::default(),
             has_other_role: false,
             server: Box::new(self.clone()),
             encryption,
@@ -320,7 +328,7 @@ impl Server {
                 _ => None,
             })
         };
-        connection.pid = value(0)
+        connection.backend.pid = value(0)
             .and_then(|pid| pid.parse().ok())
             .unwrap_or_default();
         connection.has_other_role = value(4) == Some("t");
@@ -408,7 +416,7 @@ impl Connection {
         statement: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, DatabaseError> {
         let lost = |reason| DatabaseError::Lost {
-            connection: self.pid.unsigned_abs(),
+            connection: self.backend.pid.unsigned_abs(),
             reason,
         };
         let time = self.server.call_timeout;

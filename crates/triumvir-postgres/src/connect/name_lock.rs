@@ -10,7 +10,9 @@ use triumvir_wire::v1::PostgresBranch;
 
 use crate::PostgresConfig;
 use crate::connect::cautions::{ASYNCHRONOUS, NO_FSYNC};
-use crate::connect::connection::{Connection, DatabaseError, Login, Server, application_name};
+use crate::connect::connection::{
+    Backend, Connection, DatabaseError, Login, Server, application_name,
+};
 use crate::connect::servers::{self, Servers};
 use crate::directory::timeline::{self, History};
 use crate::name::Names;
@@ -74,9 +76,7 @@ pub struct Facts {
     server: Box<Server>,
     names: Names,
     /// The server process that holds the lock.
-    holder: i32,
-    /// When that process began. After a restart or a failover, another one can have its number.
-    holder_since: String,
+    holder: Backend,
     /// Whether the participant's journal is in this database.
     pub(crate) has_journal: bool,
     /// Whether the server allows prepared transactions. Only a restart changes that.
@@ -108,18 +108,20 @@ impl Facts {
     /// adapter may have taken it since, or the address leads to another server.
     pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
         let opened = self.server.open(Login::Working).await;
-        let (connection, _) = opened.map_err(DatabaseError::Unreachable)?;
+        let (mut connection, _) = opened.map_err(DatabaseError::Unreachable)?;
         let query = format!(
-            "select count(*) from pg_locks l, pg_stat_get_activity($2) a \
+            "select ({SINCE}) from pg_locks l, pg_stat_get_activity($2) a \
              where {LOCK} and l.pid = $2 and extract(epoch from a.backend_start)::text = $3"
         );
         let prefix = self.names.prefix();
-        let params: [&(dyn ToSql + Sync); 3] = [&prefix, &self.holder, &self.holder_since];
-        let held = connection.client.query_one_scalar(&query, &params);
-        match connection.run_as_login::<i64>(held).await? {
-            0 => Err(DatabaseError::Unreachable("the connection that holds the lock is lost, and the adapter is about to connect again".to_owned())),
-            _ => Ok(connection),
-        }
+        let params: [&(dyn ToSql + Sync); 3] = [&prefix, &self.holder.pid, &self.holder.since];
+        let held = connection.client.query_opt_scalar(&query, &params);
+        let lost =
+            "the connection that holds the lock is lost, and the adapter is about to connect again";
+        let since = connection.run_as_login(held).await?;
+        connection.backend.since =
+            since.ok_or_else(|| DatabaseError::Unreachable(lost.to_owned()))?;
+        Ok(connection)
     }
 
     /// Why this server cannot prove how the transactions of `branch` ended; `None` if it can.
@@ -234,7 +236,7 @@ impl database::Server for NameLock {
             return Ok(None);
         }
         if let Some(last) = last {
-            end_session(connection, &self.names, last.holder).await?;
+            end_session(connection, &last.holder).await?;
         }
         Ok(Some(holder(connection, &prefix).await?))
     }
@@ -281,7 +283,7 @@ impl NameLock {
     ) -> Result<Facts, Missed<Problem>> {
         let client = &connection.client;
         let since = connection.run_as_login(client.query_one_scalar(SINCE, &[]));
-        let holder_since = since.await?;
+        let (pid, since) = (connection.backend.pid, since.await?);
         let (log, from) = if has_journal { (NO_LOG, "") } else { LOG };
         let query = format!(
             "{FACTS}, {}, {}, {log}, current_setting('max_prepared_transactions') {from}",
@@ -313,8 +315,7 @@ impl NameLock {
         let facts = Facts {
             server: connection.server.clone(),
             names: self.names.clone(),
-            holder: connection.pid,
-            holder_since,
+            holder: Backend { pid, since },
             has_journal,
             can_prepare: text(12) != "0",
             system,
@@ -413,13 +414,11 @@ async fn holder(connection: &Connection, prefix: &str) -> Result<String, Databas
 /// exist any more, else 1.
 pub(crate) async fn end_session(
     connection: &Connection,
-    names: &Names,
-    pid: i32,
+    backend: &Backend,
 ) -> Result<i64, DatabaseError> {
-    let application = application_name(names);
     let query = "select count(pg_terminate_backend(pid)) from pg_stat_activity \
-         where pid = $1 and application_name = $2";
-    let params: [&(dyn ToSql + Sync); 2] = [&pid, &application];
+         where pid = $1 and extract(epoch from backend_start)::text = $2";
+    let params: [&(dyn ToSql + Sync); 2] = [&backend.pid, &backend.since];
     let ended = connection.client.query_one_scalar(query, &params);
     connection.run_as_login(ended).await
 }

@@ -11,7 +11,7 @@ use tokio_postgres::error::SqlState;
 use triumvir_adapter::database::{self, Pool, Sighting};
 use triumvir_protocol::Decision;
 
-use crate::connect::connection::{Connection, DatabaseError, refusal};
+use crate::connect::connection::{Backend, Connection, DatabaseError, refusal};
 use crate::connect::name_lock::{Health, Session};
 
 /// A connection that finishes transactions. Only the role that prepared one, or a superuser, may finish it.
@@ -108,6 +108,7 @@ impl Finishers {
     /// `session`. If `xid` is given, the transaction with this id must still be prepared, because
     /// the name may belong to another transaction by now. If it is not, this returns the same error
     /// as the server returns for an unknown name. A recent `sighting` saves this question.
+    /// The inner result is that of the statement, after the server process that it was sent to.
     pub(crate) async fn finish(
         &self,
         session: &Session,
@@ -116,7 +117,7 @@ impl Finishers {
         decision: Decision,
         xid: Option<u64>,
         sighting: Option<Sighting>,
-    ) -> Result<(), DatabaseError> {
+    ) -> Result<(Backend, Result<(), DatabaseError>), DatabaseError> {
         let verb = match decision {
             Decision::Commit => "COMMIT",
             Decision::Abort => "ROLLBACK",
@@ -144,11 +145,11 @@ impl Finishers {
                 }
             }
         };
-        let ran = ran.await;
+        let (ran, backend) = (ran.await, lent.connection.connection.backend.clone());
         if !matches!(ran, Err(DatabaseError::Lost { .. })) {
             lent.give_back();
         }
-        ran
+        Ok((backend, ran))
     }
 
     fn stands(&self, session: &Session) -> bool {

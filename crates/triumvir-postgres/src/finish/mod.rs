@@ -17,7 +17,7 @@ use triumvir_protocol::Decision;
 use triumvir_wire::v1::{PostgresBranch, PostgresPiece};
 
 use crate::adapter::PostgresAdapter;
-use crate::connect::connection::DatabaseError;
+use crate::connect::connection::{Backend, DatabaseError};
 use crate::connect::name_lock::{Session, end_session};
 use crate::vote::prepared::{Found, Look, Seen};
 
@@ -59,7 +59,8 @@ impl PostgresAdapter {
         let write = lent.connection.client.batch_execute(CONFIRM);
         let written = lent.connection.run_commit(write).await;
         // A session that waits for a standby server would outlive its connection.
-        self.after_its_end("", written).await?;
+        let backend = lent.connection.backend.clone();
+        self.after_its_end("", (backend, written)).await?;
         lent.give_back();
         Ok(())
     }
@@ -76,7 +77,7 @@ impl PostgresAdapter {
         let finished = self
             .finishers
             .finish(session, name, &found.owner, decision, None, None);
-        self.after_its_end(name, finished.await).await
+        self.after_its_end(name, finished.await?).await
     }
 
     /// Like [`Self::finish`], for a transaction that was listed some time ago. Its name may belong to another one by now.
@@ -91,7 +92,7 @@ impl PostgresAdapter {
         let finished = self
             .finishers
             .finish(session, name, &found.owner, decision, xid, None);
-        self.after_its_end(name, finished.await).await
+        self.after_its_end(name, finished.await?).await
     }
 
     /// Returns the result `finished` of a statement about `name`. If the connection was lost, first
@@ -100,15 +101,15 @@ impl PostgresAdapter {
     async fn after_its_end(
         &self,
         name: &str,
-        finished: Result<(), DatabaseError>,
+        (backend, finished): (Backend, Result<(), DatabaseError>),
     ) -> Result<(), DatabaseError> {
-        if let Err(DatabaseError::Lost { connection, reason }) = &finished {
+        if let Err(DatabaseError::Lost { reason, .. }) = &finished {
             tracing::warn!(
                 name,
                 reason,
                 "the connection was lost; waiting until the server has ended its session"
             );
-            Box::pin(self.wait_gone(*connection)).await;
+            Box::pin(self.wait_gone(&backend)).await;
         }
         finished
     }
@@ -177,7 +178,10 @@ impl PostgresAdapter {
         let finished =
             self.finishers
                 .finish(&session, &name, &piece.owner, decision, xid, sighting);
-        self.after_its_end(&name, finished.await).await.is_ok()
+        match finished.await {
+            Ok(sent) => self.after_its_end(&name, sent).await.is_ok(),
+            Err(_) => false,
+        }
     }
 
     async fn try_conclude(
@@ -234,10 +238,10 @@ impl PostgresAdapter {
 
     /// Waits until the server has ended the server process of a lost connection. Until then, a
     /// statement that was sent on this connection may still take effect.
-    async fn wait_gone(&self, pid: u32) {
+    async fn wait_gone(&self, backend: &Backend) {
         let mut pause = RETRY_MIN;
         loop {
-            match self.end_session(pid).await {
+            match self.end_session(backend).await {
                 Ok(0) => return,
                 Ok(_) => {}
                 Err(error) => {
@@ -250,10 +254,10 @@ impl PostgresAdapter {
     }
 
     /// See [`end_session`].
-    async fn end_session(&self, pid: u32) -> Result<i64, DatabaseError> {
+    async fn end_session(&self, backend: &Backend) -> Result<i64, DatabaseError> {
         let session = self.frame.session()?;
         let lent = self.frame.questioner(&session).await?;
-        let ended = end_session(&lent.connection, &self.names, pid.cast_signed()).await?;
+        let ended = end_session(&lent.connection, backend).await?;
         lent.give_back();
         Ok(ended)
     }

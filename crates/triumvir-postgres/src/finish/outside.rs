@@ -52,7 +52,8 @@ impl Store for PostgresAdapter {
         let finishers = &self.finishers;
         match finishers
             .finish(&session, name, role, decision, None, None)
-            .await
+            .await?
+            .1
         {
             Err(error) if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) => anyhow::bail!(
                 "the role {role} has prepared it. GRANT that role to the adapter's login role"
