@@ -103,9 +103,11 @@ async fn the_statements_of_a_commit_in_mysql() -> anyhow::Result<()> {
     let vote = [&["XA RECOVER"][..], &committed, &prepared, gone, &journal].concat();
     let check = [read_committed, "SELECT ~0", read_uncommitted, "SELECT ~0"];
     let end = [&["XA COMMIT"][..], &committed, &journal].concat();
+    // In MariaDB, two connections lock the tables five times a second, however many transactions commit.
     let sent = format!(
         "select argument from mysql.general_log \
-         where user_host like '{USER}[%' and command_type in ('Query', 'Execute')"
+         where user_host like '{USER}[%' and command_type in ('Query', 'Execute') \
+         and argument not regexp '^ROLLBACK|^SHOW FULL TABLES|COM_CREATE_TRIGGER'"
     );
     // The log must be emptied and read between two searches for orphans. Starting a client each time can take longer.
     let mut root = session(&depot.server.url_as("root", "stock")).await?;

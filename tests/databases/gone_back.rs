@@ -21,6 +21,15 @@ async fn postgres() -> anyhow::Result<Server> {
     ))
 }
 
+async fn mysql() -> anyhow::Result<Server> {
+    let server = Server::mysql().await?;
+    if let Server::Mysql(own) = &server {
+        // Only MySQL has this right.
+        let _ = own.sql("grant xa_recover_admin on *.* to app").await;
+    }
+    Ok(server)
+}
+
 async fn wait_printed(system: &System, command: &[&str], words: &str) -> anyhow::Result<()> {
     wait(words, async || {
         let printed = system.run(command).await?.stdout;
@@ -204,12 +213,7 @@ async fn aborted_work_does_not_wait_for_a_refused_journal_in_postgres() -> anyho
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_work_does_not_wait_for_a_refused_journal_in_mysql() -> anyhow::Result<()> {
-    let server = Server::mysql().await?;
-    if let Server::Mysql(own) = &server {
-        // Only MySQL has this right.
-        let _ = own.sql("grant xa_recover_admin on *.* to app").await;
-    }
-    aborted_work_is_rolled_back(server, "xa recover").await
+    aborted_work_is_rolled_back(mysql().await?, "xa recover").await
 }
 
 /// Proves: a cluster that is restored from a backup shuts out again whom an operator has revoked after that backup.
@@ -267,4 +271,36 @@ async fn a_journal_that_is_newer_than_the_backup_comes_back() -> anyhow::Result<
     })
     .await
     .map(drop)
+}
+
+/// Proves: after a restore of the cluster, an adapter with a data directory rolls back the work on which it has never voted,
+/// although it has restarted, too.
+async fn unvoted_work_is_rolled_back(server: Server, list: &str) -> anyhow::Result<()> {
+    let setup = Setup::clear_text().default_name().directory_form();
+    let setup = setup.adapters_with("--orphan-after", "1s");
+    let mut system = System::start_with(setup.database("orders", server.url())).await?;
+    let checked = "checked the prepared transactions";
+    system.wait_adapter_logged("orders", checked).await?;
+    let directory = tempfile::tempdir()?;
+    let backup = directory.path().join("backup");
+    let save = ["backup", "save", &backup.display().to_string()];
+    system.run_ok(&save).await?;
+    system.kill_adapters(&["orders"]).await?;
+    prepare(&server, draw_txn()).await?;
+    system.lose_all(Left::Backup, &backup).await?;
+    wait("the work to be rolled back", async || {
+        let left = server.session().await?.run(list).await?;
+        Ok(left.is_empty().then_some(()).ok_or(left))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_leaves_no_work_locked_in_postgres() -> anyhow::Result<()> {
+    unvoted_work_is_rolled_back(postgres().await?, "select gid from pg_prepared_xacts").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_leaves_no_work_locked_in_mysql() -> anyhow::Result<()> {
+    unvoted_work_is_rolled_back(mysql().await?, "xa recover").await
 }

@@ -13,6 +13,7 @@ use crate::carried::Offered;
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::{NameLock, Session};
 use crate::namesake::Namesake;
+use crate::vote::guard::Guard;
 use crate::vote::looks::Looks;
 use crate::vote::runners::Runners;
 use crate::xid::Xids;
@@ -26,6 +27,7 @@ pub struct MariadbAdapter {
     pub(crate) orphan_after: Duration,
     pub(crate) database: Database,
     pub(crate) branches: Branches,
+    pub(crate) guard: tokio::sync::Mutex<Guard>,
     pub(crate) looks: Looks,
     pub(crate) runners: Runners,
     /// Connections that finish transactions. They are separate, because the runners may wait for locks

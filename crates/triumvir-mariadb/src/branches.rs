@@ -38,6 +38,10 @@ impl Branches {
         self.lock().contains_key(&txn)
     }
 
+    pub(crate) fn has_live(&self) -> bool {
+        !self.lock().is_empty()
+    }
+
     /// Adds a branch that votes YES in the database `store`. The returned write must be in the same
     /// commit as the vote.
     pub(crate) fn vote(&self, txn: TxnId, store: &str, seen: Option<Seen>) -> Write {

@@ -26,6 +26,7 @@ use crate::connect::server::Server;
 use crate::directory::restored;
 use crate::finish::marker::State;
 use crate::namesake::Namesake;
+use crate::vote::guard;
 use crate::vote::looks::{self, Looks};
 use crate::vote::runners::{NotRun, Runners};
 use crate::vote::statements::{self, refused};
@@ -149,6 +150,7 @@ impl Mariadb {
         let (looks, questions) = Looks::new();
         let adapter = Arc::new(MariadbAdapter {
             looks,
+            guard: tokio::sync::Mutex::default(),
             branches: Branches::new(frame.journal.has_tables()),
             frame,
             xids,
@@ -163,6 +165,7 @@ impl Mariadb {
             offered: Offered::default(),
         });
         tokio::spawn(looks::serve(Arc::downgrade(&adapter), questions));
+        tokio::spawn(guard::keep(Arc::downgrade(&adapter)));
         database::search(&adapter);
         tokio::spawn(triumvir_adapter::outside::recover(Arc::downgrade(&adapter)));
         Self {
@@ -232,10 +235,15 @@ impl MariadbAdapter {
             NotRun::Refused(refusal) => refusal,
             NotRun::LeftOver => still_prepared(),
         })?;
-        if let Err(error) = self.confirm_prepared(&session).await {
-            self.undo(txn).await?;
-            return Err(refused(&error, None));
-        }
+        let guarded = match self.confirm_prepared(&session).await {
+            // The connection that has prepared the work is still open.
+            Ok(()) => self.guard(&session, None).await,
+            Err(error) => Err(refused(&error, None)),
+        };
+        let _guard = match guarded {
+            Ok(guard) => guard,
+            Err(refusal) => return self.undo(txn).await.and(Err(refusal)),
+        };
         Ok(Prepared::Yes {
             results: results.into(),
             write: Some(self.branches.vote(txn, &session.facts.store, None)),
@@ -429,10 +437,10 @@ impl Resource for Mariadb {
 
     async fn cancel(&self, txn: TxnId) {
         let cancel = async {
-            let Some(running) = self.adapter.runners.connection_of(txn) else {
+            let session = self.adapter.frame.session()?;
+            let Some(running) = self.adapter.runners.connection_of(txn, &session) else {
                 return Ok(());
             };
-            let session = self.adapter.frame.session()?;
             let mut lent = self.adapter.finisher(&session).await?;
             let statement = format!("KILL QUERY {running}");
             lent.connection.execute(&statement).await?;

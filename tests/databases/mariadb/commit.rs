@@ -130,6 +130,6 @@ async fn old_markers_are_removed() -> anyhow::Result<()> {
     // Old markers are removed at the start, and then once a minute.
     depot.system.kill_adapters(&["stock"]).await?;
     depot.system.restart_missing().await?;
-    let query = "select txn from stock.triumvir_branch";
+    let query = "select txn from stock.triumvir_branch where participant = 'stock'";
     depot.wait_sql(query, &txn.to_string()).await
 }

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use triumvir_client::{AbortCause, CommitError, draw_txn, sql};
-use triumvir_tests::{Setup, is_hosted, vote_no};
+use triumvir_tests::{Setup, is_hosted, vote_no, wait};
 
 use super::depot::{Depot, wait_sql};
 
@@ -76,4 +76,34 @@ async fn conflicts_that_pass_are_retryable() -> anyhow::Result<()> {
     let text = format!("{cause:?}");
     ensure!(text.contains("1290") && cause.is_retryable(), "{text}");
     Ok(())
+}
+
+/// Proves: a full disk, a full table and a missing right are not blamed on the caller's data, and a finding names them.
+/// The first two are transient. A trigger stands in for the causes.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_database_is_blamed_for_its_own_errors() -> anyhow::Result<()> {
+    let depot = Depot::open_with(Setup::new().either_form()).await?;
+    for (number, word) in [
+        (1142, "sql-42501"),
+        (1021, "sql-53100"),
+        (1114, "sql-53100"),
+    ] {
+        let fault = format!(
+            "use stock; drop trigger if exists fault; create trigger fault before insert on taken for each row \
+             signal sqlstate 'HY000' set mysql_errno = {number}"
+        );
+        depot.server.sql(&fault).await?;
+        let refused = vote_no(depot.order(draw_txn()).commit().await)?;
+        let is_right = refused.word() == word && refused.is_retryable() == (number != 1142);
+        ensure!(is_right, "{number}: {refused:?}");
+    }
+    wait("the finding", async || {
+        vote_no(depot.order(draw_txn()).commit().await)?;
+        let status = depot.system.run(&["cluster", "status"]).await?.stdout;
+        Ok(status
+            .contains("a table is full")
+            .then_some(())
+            .ok_or(status))
+    })
+    .await
 }

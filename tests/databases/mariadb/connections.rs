@@ -38,10 +38,9 @@ async fn a_rotated_password_and_a_full_server_stop_no_commit() -> anyhow::Result
     let count = format!("select count(*) {sessions}");
     depot.wait_sql(&count, "0").await?;
     depot.system.cluster.resume(&adapter)?;
-    // One holds the lock, and one each is for commits and questions.
-    depot
-        .wait_sql(&format!("select count(*) >= 3 {sessions}"), "1")
-        .await?;
+    // One holds the lock, and one each is for commits and questions. In MariaDB, two more lock the tables.
+    let kept = format!("select count(*) >= 3 /*M! + 2 */ {sessions}");
+    depot.wait_sql(&kept, "1").await?;
 
     depot
         .server

@@ -115,6 +115,10 @@ impl Connection {
         self.conn.server_version()
     }
 
+    pub(crate) async fn is_mariadb(&mut self) -> Result<bool, DatabaseError> {
+        Ok(self.rows::<bool>("SELECT /*M! 1 + */ 0").await? == [true])
+    }
+
     /// When the server has started, in seconds since the Unix epoch. It is read once, because the server computes all its
     /// counters for it, and no connection outlives a restart.
     pub(crate) async fn server_start(&mut self) -> Result<i64, DatabaseError> {

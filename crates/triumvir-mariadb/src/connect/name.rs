@@ -8,6 +8,8 @@
 //! | `triumvir:also/NAME` | an adapter that lacks the shared lock. So its namesake knows of it |
 //! | `triumvir:session/ID` | the session `ID`, if it has a main lock |
 
+use uuid::Uuid;
+
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::journal::literal;
 
@@ -90,6 +92,17 @@ impl Name {
             connection.execute(&release).await?;
         }
         Ok(claim)
+    }
+
+    /// Takes a lock with a random name, and returns that. Unlike a connection's id, it does not repeat after a restart or a
+    /// failover.
+    pub(crate) async fn take_unique(
+        &self,
+        holder: &mut Connection,
+    ) -> Result<String, DatabaseError> {
+        let lock = format!("{}/term/{:016x}", self.main, Uuid::new_v4().as_u64_pair().1);
+        holder.execute(&format!("DO get_lock('{lock}', 0)")).await?;
+        Ok(lock)
     }
 
     /// The expression that takes the shared lock if it has become free. [`Claim::of`] reads its value.

@@ -11,7 +11,7 @@ use crate::connect::flush::{FLUSH, Flush};
 use crate::connect::name::{Claim, DISPLACED, Name};
 use crate::connect::quote;
 use crate::connect::server::Server;
-use crate::finish::marker;
+use crate::finish::{marker, moved};
 use crate::journal::TermLocks;
 
 /// How often the session is checked. New transactions are refused from a restart of the server until then.
@@ -128,6 +128,7 @@ pub struct Facts {
     /// The identity of the database.
     pub(crate) store: String,
     server_id: u32,
+    pub(crate) is_mariadb: bool,
     /// Whether the server was a replica of the one in the last session.
     pub(crate) has_failed_over: bool,
     /// Why this term only relays the outbox, and takes part in no distributed transaction.
@@ -137,8 +138,8 @@ pub struct Facts {
 /// Who holds the lock.
 #[derive(Debug)]
 enum Holder {
-    /// An adapter with a data directory, on this connection.
-    Directory(u32),
+    /// An adapter with a data directory, on the connection that also has this [unique lock](Name::take_unique).
+    Directory(String),
     /// A copy.
     Copy(TermLocks),
 }
@@ -152,9 +153,15 @@ impl Facts {
             holder: Holder::Copy(term),
             store,
             server_id: 0,
+            is_mariadb: false,
             has_failed_over: false,
             hindrance: None,
         }
+    }
+
+    /// Whether prepared work needs [the guard](crate::vote::guard).
+    pub(crate) fn needs_guard(&self) -> bool {
+        self.is_mariadb && self.hindrance.is_none()
     }
 
     /// Resets a connection, so that it can run another transaction.
@@ -170,10 +177,10 @@ impl Facts {
 /// The time in which the adapter holds the lock.
 pub(crate) type Session = database::Session<Facts>;
 
-/// The connection that holds the lock on the participant's name.
-async fn holder(connection: &mut Connection, name: &Name) -> Result<Option<u32>, DatabaseError> {
-    let query = format!("SELECT is_used_lock('{}')", name.main);
-    let holder = connection.rows::<Option<u32>>(&query).await?;
+/// The connection that holds a named lock.
+async fn holder(connection: &mut Connection, lock: &str) -> Result<Option<u64>, DatabaseError> {
+    let query = format!("SELECT is_used_lock('{lock}')");
+    let holder = connection.rows::<Option<u64>>(&query).await?;
     Ok(holder.into_iter().next().flatten())
 }
 
@@ -238,11 +245,10 @@ impl database::Server for NameLock {
         last: Option<&Facts>,
     ) -> Result<Option<String>, Missed<Problem>> {
         let name = Name::of(connection, &self.participant, true).await?;
-        // After a restart of the server, the same number may belong to somebody else's connection.
-        if let Some(&Holder::Directory(last)) = last.map(|last| &last.holder)
-            && holder(connection, &name).await? == Some(last)
+        if let Some(Holder::Directory(unique)) = last.map(|last| &last.holder)
+            && let Some(last) = holder(connection, unique).await?
         {
-            end(connection, last.into()).await?;
+            end(connection, last).await?;
         }
         if name.take(connection).await?.is_some() {
             return Ok(None);
@@ -267,16 +273,19 @@ impl database::Server for NameLock {
         if known.is_some_and(|known| *known != store) {
             return Err(Missed::Problem(Problem::OtherDatabase));
         }
+        moved::note(connection, &self.participant).await?;
         let (server_id, sources) = replication(connection).await?;
         let has_failed_over = last
             .is_some_and(|last| last.server_id != server_id && sources.contains(&last.server_id));
         tracing::info!(has_failed_over, "connected to the database");
+        let name = Name::of(connection, &self.participant, true).await?;
         Ok(Facts {
             server: self.server.clone(),
-            name: Name::of(connection, &self.participant, true).await?,
-            holder: Holder::Directory(connection.id()),
+            holder: Holder::Directory(name.take_unique(connection).await?),
+            name,
             store,
             server_id,
+            is_mariadb: connection.is_mariadb().await?,
             has_failed_over,
             hindrance: None,
         })
@@ -307,11 +316,12 @@ impl database::Server for NameLock {
 
     async fn connect(facts: &Facts) -> Result<Connection, DatabaseError> {
         let mut connection = facts.server.connect().await?;
-        let id = match &facts.holder {
-            Holder::Directory(id) => *id,
+        // So all connections of a session are to one server, and the id of one means the same to the others.
+        let unique = match &facts.holder {
+            Holder::Directory(unique) => unique,
             Holder::Copy(term) => return term.join(&mut connection).await.map(|()| connection),
         };
-        match holder(&mut connection, &facts.name).await? == Some(id) {
+        match holder(&mut connection, unique).await?.is_some() {
             true => Ok(connection),
             false => Err(DatabaseError::Unreachable(
                 "the database was restarted, and the adapter is about to connect again".to_owned(),
@@ -331,7 +341,8 @@ pub(crate) enum Kill {
     Denied,
 }
 
-/// Ends a connection. Unlike the process list, the answer also shows those of other users.
+/// Ends a connection. Unlike the process list, the answer also shows those of other users. `id` must come from the server of
+/// `connection`, since its last start.
 pub(crate) async fn end(connection: &mut Connection, id: u64) -> Result<Kill, DatabaseError> {
     const UNKNOWN: u16 = 1094;
     const NOT_OWNER: u16 = 1095;

@@ -29,8 +29,9 @@ use uuid::{NoContext, Timestamp, Uuid};
 use crate::connect::connection::{Connection, DatabaseError, is_denied, values};
 use crate::connect::flush::{FLUSH, Flush};
 use crate::connect::name_lock::Problem;
+use crate::finish::moved;
 
-const TABLE: &str = "triumvir_branch";
+pub(crate) const TABLE: &str = "triumvir_branch";
 
 /// What the adapter needs of the table.
 pub(crate) const NEEDED: Table = Table {
@@ -80,8 +81,8 @@ pub(crate) struct Stamp(i64, i64);
 /// A branch that is not committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Prepared {
-    /// The connection that has prepared it, if it may still be open. In MariaDB, no other connection can finish the
-    /// branch before it is closed.
+    /// The connection that has prepared it, if that was to this server, and may still be open. In MariaDB, no other
+    /// connection can finish the branch before it is closed.
     pub(crate) owner: Option<u64>,
     pub(crate) stamp: Stamp,
     /// Whether the adapter has prepared it, and not an application.
@@ -273,9 +274,10 @@ fn prepared_query(participant: &str, txns: &[TxnId]) -> String {
         "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; \
          SELECT txn, connection, participant LIKE '% ', \
             CAST(greatest(0, (unix_timestamp() - unix_timestamp(began)) * 1000 + microsecond(now(3)) DIV 1000) AS UNSIGNED), \
-            {BEGAN}, {FLUSH} \
-         FROM {TABLE} WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({}) \
+            {BEGAN}, {FLUSH}, {} \
+         FROM {TABLE} marker WHERE participant IN ('{participant}', '{participant} ') AND txn IN ({}) \
          AND connection <> {TOMBSTONE}",
+        moved::condition(participant, "marker.txn"),
         list(txns)
     )
 }
@@ -287,10 +289,11 @@ async fn read(
 ) -> Result<BTreeMap<TxnId, Prepared>, DatabaseError> {
     let mut found = BTreeMap::new();
     for marker in markers {
-        let (id, owner, commit_follows, age, began, log, binlog): (String, i64, _, _, i64, _, _) =
-            values(marker)?;
+        let (id, owner, commit_follows, age, began, log, binlog, has_moved) =
+            values::<(String, i64, _, _, i64, _, _, bool)>(marker)?;
         // Connection ids begin again when the server starts. So the owner of an older branch is gone.
-        let may_be_open = owner != 0 && began >= 1000 * connection.server_start().await?;
+        let may_be_open =
+            owner != 0 && !has_moved && began >= 1000 * connection.server_start().await?;
         let prepared = Prepared {
             owner: may_be_open.then_some(owner.unsigned_abs() % VOTERS_UNIT),
             voters: Voters::new(owner.unsigned_abs() / VOTERS_UNIT),

@@ -2,6 +2,7 @@
 //! transaction ended that somebody else has finished.
 
 pub(crate) mod marker;
+pub(crate) mod moved;
 mod outside;
 
 use std::borrow::Cow;
@@ -154,7 +155,7 @@ impl MariadbAdapter {
             tracing::warn!(%txn, "other work is prepared under the name of a finished branch; rolling it back");
             decision = Decision::Abort;
         }
-        if !detach(connection, prepared, decision).await? {
+        if !detach(connection, prepared).await? {
             return Ok(None);
         }
         match self.finish_and_look(connection, txn, decision, "").await {
@@ -244,7 +245,7 @@ pub(crate) async fn roll_back(
     txn: TxnId,
 ) -> Result<(), DatabaseError> {
     if let State::Prepared(prepared) = marker::state(connection, &xids.participant, txn).await?
-        && detach(connection, prepared, Decision::Abort).await?
+        && detach(connection, prepared).await?
     {
         finish(connection, &xids.sql(txn), Decision::Abort).await?;
     }
@@ -253,21 +254,11 @@ pub(crate) async fn roll_back(
 
 /// Ends the connection that has prepared a branch. Returns whether it is gone. While it is open, the server answers that
 /// it does not know the transaction, or even that it has committed it.
-async fn detach(
-    connection: &mut Connection,
-    prepared: Prepared,
-    decision: Decision,
-) -> Result<bool, DatabaseError> {
-    let Some(owner) = prepared.owner else {
-        return Ok(true);
-    };
-    Ok(match end(connection, owner).await? {
-        Kill::Gone => true,
-        // The number belongs to somebody else after a failover: the owner was a connection of the adapter, or the vote
-        // has seen it end.
-        Kill::Denied => prepared.from_request || decision == Decision::Commit,
-        Kill::Ending => false,
-    })
+async fn detach(connection: &mut Connection, prepared: Prepared) -> Result<bool, DatabaseError> {
+    match prepared.owner {
+        Some(owner) => Ok(end(connection, owner).await? == Kill::Gone),
+        None => Ok(true),
+    }
 }
 
 /// Asks the server to finish a prepared transaction. Its answer is no proof.

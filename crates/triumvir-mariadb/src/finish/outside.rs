@@ -11,6 +11,7 @@ use triumvir_protocol::Decision;
 
 use crate::adapter::MariadbAdapter;
 use crate::connect::name_lock::{Kill, end};
+use crate::finish::moved;
 
 /// The identity, which ends with the second in which the server has started. Both times are those of the statement's start.
 const IDENTITY: &str = "SELECT concat_ws('/', 'mysql', @@hostname, @@port, @@server_id), \
@@ -56,15 +57,22 @@ impl Store for MariadbAdapter {
 
     async fn finish(&self, branch: &Branch, decision: Decision) -> anyhow::Result<()> {
         let session = self.frame.session()?;
-        if let Some(id) = branch.connection {
+        if let Some(origin) = branch.xid.connection {
+            // The server may have changed since the scan. And a replica can have started in the same second as its primary.
             let mut lent = self.finisher(&session).await?;
-            let killed = end(&mut lent.connection, id).await?;
+            let (connection, txn) = (&mut lent.connection, format!("'{}'", branch.xid.txn));
+            let query = format!("SELECT {}", moved::condition(&self.xids.participant, &txn));
+            let is_from_here = connection.rows::<bool>(&query).await? == [false];
+            let killed = match origin.id(connection.server_start().await?.unsigned_abs()) {
+                Some(id) if is_from_here => end(connection, id).await?,
+                _ => Kill::Gone,
+            };
             lent.give_back();
             match killed {
                 Kill::Gone => sleep(HANDED_OVER).await,
-                Kill::Ending => bail!("the connection {id} was killed, but has not ended yet"),
+                Kill::Ending => bail!("its session was killed, but has not ended yet"),
                 Kill::Denied => bail!(
-                    "the connection {id} still has it. Run `KILL CONNECTION {id}`, or GRANT CONNECTION ADMIN to the adapter's user"
+                    "the session that has prepared it is still open. Stop that instance of the application, or GRANT CONNECTION ADMIN to the adapter's user"
                 ),
             }
         }

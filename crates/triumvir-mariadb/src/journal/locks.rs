@@ -11,7 +11,6 @@
 //! | `PREFIX/NUMBER` | a connection that works for a holder: a *slot* |
 
 use triumvir_adapter::copies::Signs;
-use uuid::Uuid;
 
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name::Name;
@@ -94,9 +93,7 @@ impl Locks {
 
     /// Begins a term. `holder` has the main lock.
     pub(super) async fn begin(&self, holder: &mut Connection) -> Result<TermLocks, DatabaseError> {
-        let random = Uuid::new_v4().as_u64_pair().1;
-        let own = format!("{}/term/{random:016x}", self.prefix);
-        holder.execute(&format!("DO get_lock('{own}', 0)")).await?;
+        let own = self.name.take_unique(holder).await?;
         let locks = self.clone();
         Ok(TermLocks { locks, own })
     }

@@ -29,7 +29,7 @@ use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name::{Claim, Name};
 use crate::connect::name_lock::{self, Facts, MAY_NOT_RECOVER, Problem};
 use crate::connect::server::Server;
-use crate::finish::{self, marker};
+use crate::finish::{self, marker, moved};
 use crate::xid::Xids;
 
 const ONLY_OUTBOX: &str = "the setting outbox_only allows nothing but the outbox";
@@ -162,6 +162,9 @@ impl JournalServer for Journal {
             link.end_workers().await?;
             let created = marker::create(&mut link.connection).await?;
             store = created.map_err(|problem| Missed::Problem(problem.to_string()))?;
+            if link.hindrance.is_none() {
+                moved::note(&mut link.connection, &self.participant).await?;
+            }
         }
         link.call(String::new()).await?;
         if let Some(problem) = tables::create(&mut link.connection).await? {
@@ -175,6 +178,7 @@ impl JournalServer for Journal {
         }
         let (server, name) = (self.server.clone(), link.locks.name.clone());
         let mut facts = Facts::of_term(server, name, store, term);
+        facts.is_mariadb = link.connection.is_mariadb().await?;
         facts.hindrance.clone_from(&link.hindrance);
         Ok(facts)
     }

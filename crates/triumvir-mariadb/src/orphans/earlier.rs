@@ -1,10 +1,14 @@
-//! Notes what was prepared already when a journal in the database began. For all other work, that journal has a row if the
-//! participant has ever voted YES, whichever copy was the holder.
+//! Notes what was prepared already when a journal began. For all other work, that journal knows whether the participant has
+//! ever voted YES, whichever copy was the holder.
+
+use std::time::SystemTime;
 
 use redb::TableDefinition;
 use triumvir_participant::{Database, TxnId, Write, Writes};
 
-use crate::directory::restored::has;
+use crate::adapter::MariadbAdapter;
+use crate::directory::restored::{has, was_committed};
+use crate::finish::marker;
 
 /// The ids of that work, and [`COMPLETE`]. It is given up together with the journal.
 const EARLIER: TableDefinition<'_, u128, ()> = TableDefinition::new("mariadb_earlier");
@@ -32,13 +36,19 @@ pub(super) async fn note(
     Ok(writes.force(write).await?)
 }
 
-/// Whether the work of `txn` was prepared after the journal began.
-pub(super) fn is_covered(database: &Database, txn: TxnId) -> bool {
-    matches!(
-        (
-            has(database, EARLIER, COMPLETE),
-            has(database, EARLIER, txn)
-        ),
-        (Ok(true), Ok(false))
-    )
+/// Whether the journal would know of a vote for the work of `txn`.
+pub(super) fn is_covered(adapter: &MariadbAdapter, txn: TxnId) -> bool {
+    let database = &adapter.database;
+    // A restore of the database can bring committed work back. It takes only a journal in the same database back, too.
+    let is_uncommitted = adapter.has_journal()
+        || (txn > marker::oldest(SystemTime::now())
+            && matches!(was_committed(database, txn), Ok(false)));
+    is_uncommitted
+        && matches!(
+            (
+                has(database, EARLIER, COMPLETE),
+                has(database, EARLIER, txn)
+            ),
+            (Ok(true), Ok(false))
+        )
 }

@@ -103,10 +103,8 @@ impl Database for MariadbAdapter {
     ) -> anyhow::Result<()> {
         self.runners.close_waiting();
         self.inherit(found).await?;
-        if self.has_journal() {
-            let prepared = found.values().map(|orphan| orphan.found.txn).collect();
-            earlier::note(&self.database, &registered.writes, prepared).await?;
-        }
+        let prepared = found.values().map(|orphan| orphan.found.txn).collect();
+        earlier::note(&self.database, &registered.writes, prepared).await?;
         let mut known = *lock(&self.known);
         if !self.has_journal() && known.compared != Some(session.number) {
             let mut prepared: Vec<_> = found.values().map(|orphan| orphan.found.txn).collect();
@@ -246,9 +244,7 @@ async fn judge(
         Ok(Ending::Open) if orphan.from_request => Verdict::Wait(CLUSTER),
         Ok(Ending::Open) => Verdict::UNASKED,
         // As after a restore of the cluster. Without this participant's vote, nothing has committed this work.
-        Ok(Ending::Expired) if earlier::is_covered(&adapter.database, txn) => {
-            Verdict::RollBack("forgotten")
-        }
+        Ok(Ending::Expired) if earlier::is_covered(adapter, txn) => Verdict::RollBack("forgotten"),
         Ok(_) if orphan.age > round.name_age => Verdict::LeaveToOperator(
             "it is older than this participant's name in the cluster, and may belong to another cluster",
         ),

@@ -126,9 +126,12 @@ async fn identify(
         asking.spawn(async move { probe.execute(&lock).await });
     }
     let mut waits = read(connection).await?;
+    // Unlike `connection`, this one is certainly to the server of the probes.
+    let mut lent = adapter.finisher(&session).await?;
     for probe in probes.keys() {
-        end(connection, *probe).await?;
+        end(&mut lent.connection, *probe).await?;
     }
+    lent.give_back();
     waits.retain(|wait| match probes.get(&wait.session) {
         Some(txn) => {
             prepared.insert(wait.blocks.clone(), *txn);

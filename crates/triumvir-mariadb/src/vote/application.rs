@@ -15,10 +15,9 @@ use triumvir_wire::document::prepared::NOT_PREPARED;
 use crate::adapter::{Listed, MariadbAdapter};
 use crate::branches::Seen;
 use crate::connect::connection::DatabaseError;
-use crate::connect::flush::Flush;
 use crate::connect::name_lock::{Kill, Session, end};
 use crate::directory::restored;
-use crate::finish::marker::State;
+use crate::finish::marker::{self, State};
 use crate::finish::{UNKNOWN_XID, finish};
 use crate::vote::statements::refused;
 
@@ -44,7 +43,7 @@ enum Found {
     Unmarked,
     /// The application's connection is open, so nobody else can finish it.
     Attached,
-    Detached(Flush, Seen),
+    Detached(marker::Prepared, Seen),
 }
 
 impl MariadbAdapter {
@@ -55,9 +54,11 @@ impl MariadbAdapter {
         let (word, detail) = loop {
             let (session, found) = self.find(txn).await.map_err(unavailable)?;
             break match found {
-                Found::Detached(flush, seen) => {
-                    flush.check().map_err(unavailable)?;
+                Found::Detached(work, seen) => {
+                    work.flush.check().map_err(unavailable)?;
                     self.confirm_prepared(&session).await.map_err(unavailable)?;
+                    let marked = seen.sighting.at.checked_sub(work.age);
+                    let _guard = self.guard(&session, marked).await?;
                     return Ok(Prepared::Yes {
                         results: [].into(),
                         write: Some(self.branches.vote(txn, &session.facts.store, Some(seen))),
@@ -129,7 +130,7 @@ impl MariadbAdapter {
             },
             stamp: prepared.stamp,
         };
-        Ok((session, Found::Detached(prepared.flush, seen)))
+        Ok((session, Found::Detached(prepared, seen)))
     }
 
     /// Whether the server has a prepared branch of `txn`.

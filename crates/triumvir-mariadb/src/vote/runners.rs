@@ -25,8 +25,8 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct Runners {
     pool: Pool<Connection>,
     connections: usize,
-    /// The connections that run statements now, by transaction.
-    running: Mutex<HashMap<TxnId, u32>>,
+    /// The connections that run statements now, by transaction, each after the number of its session.
+    running: Mutex<HashMap<TxnId, (u64, u32)>>,
     /// The open connections whose transaction is prepared.
     prepared: Mutex<HashMap<TxnId, Owner>>,
 }
@@ -70,7 +70,7 @@ impl Runners {
         let lent = self.pool.take(session.number, open).await;
         let mut lent = lent.map_err(refuse)?;
         let (connection, xid) = (&mut lent.connection, xids.sql(txn));
-        lock(&self.running).insert(txn, connection.id());
+        lock(&self.running).insert(txn, (session.number, connection.id()));
         match connection.execute(&format!("XA START {xid}")).await {
             Err(error) if error.is(&statements::DUPLICATE_XID) => return Err(NotRun::LeftOver),
             started => started.map_err(refuse)?,
@@ -84,21 +84,23 @@ impl Runners {
             connection: lent.connection,
             since: Instant::now(),
         };
-        let mut prepared = lock(&self.prepared);
-        if prepared.len() < self.connections {
-            prepared.insert(txn, owner);
-        }
+        lock(&self.prepared).insert(txn, owner);
         Ok(results)
     }
 
     /// Called when the vote of `txn` is known.
     pub(crate) fn voted(&self, txn: TxnId) {
         lock(&self.running).remove(&txn);
+        let mut prepared = lock(&self.prepared);
+        if prepared.len() > self.connections {
+            prepared.remove(&txn);
+        }
     }
 
-    /// The connection that runs statements of `txn` now.
-    pub(crate) fn connection_of(&self, txn: TxnId) -> Option<u32> {
-        lock(&self.running).get(&txn).copied()
+    /// The connection that runs statements of `txn` now. One of an earlier session may have been to another server.
+    pub(crate) fn connection_of(&self, txn: TxnId, session: &Session) -> Option<u32> {
+        let (number, id) = *lock(&self.running).get(&txn)?;
+        (number == session.number).then_some(id)
     }
 
     /// Takes the connection that has prepared `txn`, if it is still open.

@@ -3,7 +3,7 @@
 use triumvir_adapter::{Results, Statements, malformed};
 use triumvir_participant::Refusal;
 
-use crate::connect::connection::{Connection, DatabaseError, ErrorCode};
+use crate::connect::connection::{Connection, DatabaseError, ErrorCode, is_denied};
 use crate::connect::flush::{FLUSH, Flush, NOT_DURABLE};
 
 /// The statements that a request may contain, by their first word. All others would end the
@@ -15,17 +15,26 @@ const ALLOWED: [&str; 8] = [
 /// Error numbers of the server.
 const DUPLICATE: u16 = 1062;
 /// Errors that pass. The server's texts ask to try again, or name a state that an administrator ends.
-const PASSING: [u16; 9] = [
+const PASSING: [u16; 15] = [
     1020, // the row has changed since the transaction's first statement
+    1037, // out of memory
+    1041, // out of memory or other resources
+    1135, // no new thread
     1205, // lock timeout
+    1206, // no memory for more locks
+    1226, // the user has used up a limit for this hour
     1297, // temporary error of a storage engine
     1412, // the table's definition has changed
+    1461, // too many prepared statements on the server
     1615, // the statement must be prepared again
     1637, // too many transactions
     1689, // the lock is wanted by another transaction
-    1836, // read-only
+    3024, // statement timeout in MySQL
     3572, // `NOWAIT` in MySQL
 ];
+/// The disk or a table is full.
+const FULL: [u16; 2] = [1021, 1114];
+const READ_ONLY: u16 = 1836;
 /// An option of the server prevents the statement.
 const PREVENTED: u16 = 1290;
 pub(crate) const DUPLICATE_XID: u16 = 1440;
@@ -104,12 +113,19 @@ pub(crate) fn refused(error: &DatabaseError, at: Option<usize>) -> Refusal {
     match error {
         DatabaseError::Refused { code, message } if code.number != NOT_DURABLE => {
             let ErrorCode { number, state } = code;
+            // The server gives these errors a general state. Findings know them by the states that they have in PostgreSQL.
+            let state = match *number {
+                READ_ONLY => "25006",
+                PREVENTED if message.contains("read-only") => "25006",
+                _ if FULL.contains(number) => "53100",
+                _ if is_denied(error) => "42501",
+                _ => state,
+            };
             let refusal = Refusal::new(format!("sql-{}", state.to_lowercase()), detail);
-            // The classes are: conflicts with other transactions, interrupted statements, and branches that the server
-            // has rolled back.
+            // These are: a read-only server, conflicts with other transactions, a lack of resources, interrupted statements,
+            // and branches that the server has rolled back.
             let is_temporary = PASSING.contains(number)
-                || (*number == PREVENTED && message.contains("read-only"))
-                || ["40", "70", "XA1"]
+                || ["25006", "40", "53", "70", "XA1"]
                     .iter()
                     .any(|class| state.starts_with(class));
             if is_temporary {
