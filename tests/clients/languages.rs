@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use tempfile::TempDir;
 use tokio::process::Command;
-use triumvir_tests::packages::{tests_of, with_mysql, with_postgres};
+use triumvir_tests::packages::{tests_of, with_binary_log, with_mysql, with_postgres};
 use triumvir_tests::path;
 
 /// Proves: docs/use/contract.md holds with each driver, and so does the rest of the package's page.
@@ -31,6 +31,21 @@ async fn node_with_postgres() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_mysql() -> anyhow::Result<()> {
     with_mysql(node()?).await
+}
+
+/// Proves: with a binary log, MariaDB's transactions are prepared although the client may commit in one phase.
+#[tokio::test(flavor = "multi_thread")]
+async fn go_with_a_binary_log() -> anyhow::Result<()> {
+    let mut tests = go("./tests")?;
+    tests.arg("-run=TestOnePhaseWithABinaryLog");
+    with_binary_log(tests).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_a_binary_log() -> anyhow::Result<()> {
+    let mut tests = tests_of("node", "sh")?;
+    tests.args(["-c", "npm run pretest && node test/one-phase-binlog.mjs"]);
+    with_binary_log(tests).await
 }
 
 fn go(packages: &str) -> anyhow::Result<Command> {

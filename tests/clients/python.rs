@@ -1,9 +1,7 @@
 //! Runs the tests of the package for Python, with real database servers. They start clusters themselves, as those of an
 //! application do.
 
-use triumvir_tests::packages::{
-    pytest, with_galera, with_mysql, with_mysql_options, with_postgres,
-};
+use triumvir_tests::packages::{pytest, with_binary_log, with_galera, with_mysql, with_postgres};
 
 const CARRIED: &str = "tests/test_carried.py";
 const CONTRACT: &str = "tests/test_contract.py";
@@ -87,11 +85,17 @@ async fn local_steps_run_on_galera() -> anyhow::Result<()> {
     with_galera(pytest(&["tests/test_galera.py"])?).await
 }
 
+/// Proves: MariaDB with a binary log gets no `XA COMMIT … ONE PHASE`, and local steps stay all or nothing there.
+#[tokio::test(flavor = "multi_thread")]
+async fn python_with_a_binary_log() -> anyhow::Result<()> {
+    with_binary_log(pytest(&["tests/test_binary_log.py"])?).await
+}
+
 /// Proves: timeouts leave few sessions at a server that waits for its semi-synchronous replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn waits_that_are_given_up_do_not_pile_up() -> anyhow::Result<()> {
     let tests = pytest(&["tests/test_abandoned.py"])?;
-    with_mysql_options(tests, &["--log-bin", "--server-id=1", "--sync-binlog=1"]).await
+    with_binary_log(tests).await
 }
 
 /// Proves: random careless programs, and cancellations at every `await`, commit all or nothing.

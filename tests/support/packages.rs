@@ -107,6 +107,11 @@ pub async fn with_mysql(tests: Command) -> anyhow::Result<()> {
     with_mysql_options(tests, &[&format!("--max-connections={CONNECTIONS_MAX}")]).await
 }
 
+/// Like [`with_mysql`], with a binary log as in production.
+pub async fn with_binary_log(tests: Command) -> anyhow::Result<()> {
+    with_mysql_options(tests, &["--log-bin", "--server-id=1", "--sync-binlog=1"]).await
+}
+
 /// Like [`with_mysql`], with these options for the server.
 pub async fn with_mysql_options(mut tests: Command, options: &[&str]) -> anyhow::Result<()> {
     let server = Mariadb::start(options).await?;

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/sqltext"
 )
 
@@ -52,6 +53,20 @@ func TestTheSharedStatements(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Proves: the package refuses the same statements, and retries after the same errors, as the others.
+func TestTheSharedFactsAboutMariaDB(t *testing.T) {
+	var shared struct {
+		WithoutXA map[string][]string `json:"without_xa"`
+		Errors    map[string][]uint16
+	}
+	ok(t, json.Unmarshal(must(os.ReadFile("../../statements.json")), &shared))
+	ends, transient := shared.WithoutXA["ends"], shared.Errors["transient"]
+	keeps := func(text string) bool { return !sqltext.EndsInMariaDB(text) }
+	equal(t, slices.DeleteFunc(slices.Concat(ends, shared.WithoutXA["keeps"]), keeps), ends)
+	isFinal := func(number uint16) bool { return !branch.Transient(&MySQLError{Number: number}, false) }
+	equal(t, slices.DeleteFunc(slices.Concat(transient, shared.Errors["final"]), isFinal), transient)
 }
 
 func TestTheCopyOfTheStatementsForOnePhase(t *testing.T) {

@@ -25,12 +25,13 @@ type recorder struct {
 }
 
 var firstWords = regexp.MustCompile(`(?:^|; )((?:BEGIN NOT ATOMIC |XA )?\w+)`)
+var onlyMariaDB = regexp.MustCompile(`/\*M! .*?\*/ `)
 
 func (r *recorder) note(text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var words []string
-	for _, match := range firstWords.FindAllStringSubmatch(text, -1) {
+	for _, match := range firstWords.FindAllStringSubmatch(onlyMariaDB.ReplaceAllString(text, ""), -1) {
 		words = append(words, match[1])
 	}
 	r.sent = append(r.sent, strings.Join(words, "; "))

@@ -529,6 +529,21 @@ func TestOnePhaseBehindAPooler(t *testing.T) {
 	})
 }
 
+// Proves: such a server prepares the work, because its crash would take back a commit in one phase.
+func TestOnePhaseWithABinaryLog(t *testing.T) {
+	if !isMySQL || !hasRow("orders", "select 1 from dual where 0 /*M! or @@log_bin */") {
+		t.Skip("this belongs to the run with MariaDB and a binary log")
+	}
+	eachDriver(t, func(t *testing.T, s *shop) {
+		log := s.inOnePhase(cluster.Replicas)
+		for _, r := range []row{newRow(), newRow()} {
+			s.commitsInTheCluster(s.placing(r, nil))
+			r.isIn(t, "orders")
+		}
+		equal(t, strings.Count(fmt.Sprint(log.all()), "has a binary log"), 1)
+	})
+}
+
 func TestTheRoundTripsOfAOnePhaseCommit(t *testing.T) {
 	wants := either(
 		map[string][]string{"": {"BEGIN; DECLARE; SELECT", "insert", "SELECT", "CLOSE; INSERT; COMMIT"}}, // The recorder hides warnings.

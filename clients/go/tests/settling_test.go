@@ -307,7 +307,7 @@ func TestAbortWithTheIdOfAOnePhaseCommit(t *testing.T) {
 }
 
 func TestOnePhaseWithWaitsThatAreCancelled(t *testing.T) {
-	onlyWhereCancelsShow(t)
+	onlyWithPostgres(t) // MariaDB with a replica has a binary log, and so no one-phase commits.
 	p := startPrimary(t)
 	open := func(t *testing.T, library libraries.Library) *shop {
 		s := newShop(t, library)
@@ -330,7 +330,6 @@ func TestOnePhaseWithWaitsThatAreCancelled(t *testing.T) {
 		ok(t, p.QueryRow(r.query()).Scan(new(int)))
 	})
 	t.Run("a driver that hides warnings", func(t *testing.T) {
-		onlyWithPostgres(t)
 		s, r := open(t, libraries.All[0]), newRow()
 		db := triumvir.Wrap(sql.OpenDB(disguised{must(p.Driver().(driver.DriverContext).OpenConnector(p.owner)), nil}))
 		t.Cleanup(func() { db.Close() })

@@ -239,7 +239,7 @@ describe("one-phase commits", () => {
     pool.on(isMysql ? "connection" : "connect", (connection) => {
       const { query } = connection;
       connection.query = (given, ...rest) => {
-        sent.push((given.sql ?? given.text ?? given).match(/(?<=^|; )(BEGIN NOT ATOMIC |XA )?\w+/g).join("; "));
+        sent.push((given.sql ?? given.text ?? given).replace(/^\/\*M!.*?\*\/ /, "").match(/(?<=^|; )(BEGIN NOT ATOMIC |XA )?\w+/g).join("; "));
         return query.call(connection, given, ...rest);
       };
     });

@@ -2,11 +2,12 @@
 
 import threading
 from contextlib import closing, suppress
+from typing import Any
 
 import pytest
 import servers
 import stacks
-from sagas import LONG, fail, insertion, written_locally
+from sagas import LONG, Flow, fail, insertion, written_locally
 from test_local_steps import (  # noqa: F401
     LIBRARIES,
     THREADS,
@@ -19,14 +20,14 @@ from test_local_steps import (  # noqa: F401
 )
 
 import triumvir.django
-from triumvir import Refused, Triumvir
+from triumvir import NotPrepared, Refused, Triumvir
 from triumvir.testing import TestServer
 
 # ruff: noqa: F811
 
 pytestmark = pytest.mark.skipif(not servers.IS_MYSQL, reason="it needs Galera")
-# Like a change of the schema, this statement commits, but it needs no further rights.
-COMMITTING = "check table t"
+# Like a procedure, this statement hides its commit from the package.
+COMMITTING = "execute immediate 'commit'"
 
 
 @pytest.fixture(scope="module")
@@ -76,6 +77,38 @@ async def test_a_function_that_commits_is_stuck_however_it_ends(flow):
             assert "may be committed outside" in (found.stuck or ""), found
             assert written_locally(saga) == ["a"]
     assert servers.query("stock", f"select id from triumvir_step where kind = '{flow.kind}'") == []
+
+
+@using([*LIBRARIES, stacks.DJANGO[0]])
+async def test_a_statement_that_would_commit_is_refused(flow: Flow) -> None:
+    """Proves: as with XA, such an attempt leaves no rows, and is retried."""
+
+    async def careless(step: Any, stock: Any) -> None:
+        for mistake in ["check table t", "lock tables t write", "set autocommit = 1"][step.failures :][:1]:
+            with suppress(NotPrepared):
+                await flow.stack.execute(stock, mistake)
+
+    if flow.stack in stacks.DJANGO:
+        flow.saga = triumvir.django.client().saga(flow.kind)
+    flow.local("a", careless, pause=0.001)
+    async with flow.working(1):
+        found = await flow.until(saga := await flow.start(), lambda found: found.stuck or found.state == "done")
+    assert (found.state, len(found.failed), written_locally(saga)) == ("done", 3, ["a"])
+
+
+@using([stacks.DJANGO[0]])
+async def test_nothing_commits_by_itself_after_a_hidden_rollback(flow: Flow) -> None:
+    """Proves: the rest of the function commits nothing, although its session had autocommit."""
+
+    async def careless(step: Any, stock: Any) -> None:
+        for statement in "execute immediate 'rollback'", insertion(step, "late"):
+            await flow.stack.execute(stock, statement)
+
+    flow.saga = triumvir.django.client().saga(flow.kind)
+    flow.local("a", careless, pause=LONG)
+    async with flow.working(1):
+        await flow.until(saga := await flow.start(), lambda found: found.stuck)
+    assert written_locally(saga) == []
 
 
 @pytest.mark.parametrize("is_swallowed", [False, True])

@@ -38,6 +38,13 @@ func (s *Shared) hasOnlyRead(ctx context.Context) (bool, error) {
 }
 
 func (s *Shared) canCommitAlone(ctx context.Context) (bool, error) {
+	if m, ok := s.dialect.(*mysql); ok && m.hasBinaryLog {
+		if !s.commits.hasMetBinaryLog.Swap(true) {
+			s.commits.Log().WarnContext(ctx, "triumvir: transactions go through the cluster, because this MariaDB has a binary log",
+				"database", s.commits.Name)
+		}
+		return false, nil
+	}
 	if s.commits.lack != nil {
 		s.commits.warnOfLack(ctx)
 		return false, nil

@@ -39,6 +39,8 @@ type Commits struct {
 	current atomic.Pointer[commitTable] // nil before the first use, and after the table has failed
 	unswept atomic.Int64                // the markers since the last sweep
 	warned  atomic.Pointer[time.Time]
+
+	hasMetBinaryLog atomic.Bool
 }
 
 // A commitTable is what the first use of a database has found.

@@ -59,23 +59,19 @@ func (m *mysql) confirm(ctx context.Context) error {
 	if status, err := semiSync.ask(ctx, m.conn); err != nil || !status.isOn {
 		return err
 	}
-	if err := m.restart(ctx, m.Isolation); err != nil {
+	if err := m.end(ctx); err != nil {
 		return err
 	}
 	// Without the right to delete, the row stays. It has expired already, and no consumer's name is spelled like this.
 	own := Message{"~", cluster.RandomID()}
-	if err := m.exec(ctx, fmt.Sprintf(mysqlReceive, own.Consumer, own.ID, m.Txn, "'2000-01-01'")); err != nil {
-		return err
+	err := m.exec(ctx, "START TRANSACTION", fmt.Sprintf(mysqlReceive, own.Consumer, own.ID, m.Txn, "'2000-01-01'"))
+	if err == nil {
+		if err = m.exec(ctx, "DELETE FROM "+own.row()); err == nil || mysqlNumber(err) == myDenied {
+			err = semiSync.commit(ctx, m.conn, commit)
+		}
 	}
-	if err := m.exec(ctx, "DELETE FROM "+own.row()); err != nil && mysqlNumber(err) != myDenied {
-		return err
+	if !hasCommitted(err) {
+		m.startFailure = err // The transaction may be open, so the connection is closed.
 	}
-	return m.commitAlone(ctx)
-}
-
-// commitAlone commits without the cluster.
-func (m *mysql) commitAlone(ctx context.Context) error {
-	err := m.Database.semiSync.commit(ctx, m.conn, m.xa("END"), m.xa("COMMIT")+" ONE PHASE")
-	m.hasStarted = !hasCommitted(err)
 	return err
 }

@@ -34,7 +34,7 @@ const (
 	Failed    = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
 	deadlock  = "the server has rolled back after a deadlock, and the program went on. Return that error: then it is retried"
 	notInXA   = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
-	unguarded = "a statement has ended the transaction of a local step, which Galera cannot prevent. Remove the COMMIT, " +
+	unguarded = "a statement has ended the transaction of a local step, which this server cannot prevent. Remove the COMMIT, " +
 		"the ROLLBACK or the change of the schema"
 	several  = "a text with several statements begins or ends a transaction or a savepoint. Send each by itself"
 	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
@@ -59,7 +59,9 @@ const (
 	myDenied      = 1142
 	myNoTable     = 1146
 	myLockTimeout = 1205
+	myLocksFull   = 1206
 	myDeadlock    = 1213
+	myWrongValue  = 1231
 	myUnsupported = 1235
 	myReadOnly    = 1290
 	myNoSavepoint = 1305
@@ -72,11 +74,12 @@ const (
 )
 
 var (
-	// Lost connections, deadlocks and conflicts, too many connections or prepared transactions, a server that starts
-	// or stops, and a lock timeout.
+	// Lost connections, deadlocks and conflicts, a lack of disk, memory, connections or prepared transactions, a server
+	// that starts or stops, and a lock timeout.
 	transientStates = regexp.MustCompile("^(08|40|53|57P0[123]|55P03)")
 	// The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000.
-	transientNumbers = []int{myChanged, 1040, 1053, myLockTimeout, myDeadlock, 1402, 1613, 1614, 1927, 3572, 4031}
+	transientNumbers = []int{myChanged, 1021, 1037, 1040, 1041, 1053, 1114, 1135, 1203, myLockTimeout, myLocksFull, myDeadlock,
+		1226, 1402, 1613, 1614, 1637, 1927, 3572, 4031}
 	// A lock was not free at once.
 	lockRefusals = []int{myLockTimeout, 3572}
 	// The user lacks a privilege.

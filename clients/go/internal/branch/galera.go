@@ -2,10 +2,15 @@ package branch
 
 import "context"
 
-const galeraGuard = "SAVEPOINT triumvir_guard"
+const (
+	galeraGuard = "SAVEPOINT triumvir_guard"
+	// Autocommit is off meanwhile, so that no statement commits by itself after a rollback that the package has not seen.
+	galeraFence   = "SET @triumvir_autocommit = @@autocommit, autocommit = 0"
+	galeraUnfence = "SET autocommit = @triumvir_autocommit"
+)
 
-// galera is the transaction of a local step on a server without XA. That cannot refuse a COMMIT, so a savepoint shows
-// whether the transaction is still the one that has begun.
+// galera is the transaction of a local step without XA: on Galera, and in MariaDB with a binary log. The server cannot
+// refuse a COMMIT then, so a savepoint shows whether the transaction is still the one that has begun.
 type galera struct {
 	*mysql
 	isGuarded bool
@@ -17,7 +22,7 @@ func (g *galera) begin(ctx context.Context) error {
 	if g.Isolation != "" {
 		set = "SET TRANSACTION ISOLATION LEVEL " + g.Isolation
 	}
-	g.startFailure = g.exec(ctx, set, "START TRANSACTION", galeraGuard)
+	g.startFailure = g.exec(ctx, set, galeraFence, "START TRANSACTION", galeraGuard)
 	g.isGuarded = g.startFailure == nil
 	return g.startFailure
 }
@@ -31,7 +36,7 @@ func (g *galera) prepare(ctx context.Context) error {
 	}
 	err := g.Database.semiSync.commit(ctx, g.conn, commit)
 	if hasCommitted(err) {
-		g.release(true)
+		g.release(g.exec(ctx, galeraUnfence) == nil)
 	}
 	return err
 }
@@ -44,7 +49,7 @@ func (g *galera) rollBack(ctx context.Context) error {
 	if g.isGuarded && !g.hadConflict.Load() && !mayRollBack(g.Mistake()) {
 		_ = g.releaseGuard(ctx) // LostGuard has the result.
 	}
-	return g.exec(ctx, "ROLLBACK AND NO CHAIN")
+	return g.exec(ctx, "ROLLBACK AND NO CHAIN", galeraUnfence)
 }
 
 func (g *galera) releaseGuard(ctx context.Context) error {
@@ -56,7 +61,7 @@ func (g *galera) releaseGuard(ctx context.Context) error {
 	return g.LostGuard()
 }
 
-// LostGuard returns an error if the application has ended the transaction of a local step on Galera. Its work may then
+// LostGuard returns an error if the application has ended the transaction of a local step without XA. Its work may then
 // be committed without a marker.
 func (b *Branch) LostGuard() error {
 	if b.hasLostGuard.Load() {
@@ -67,7 +72,9 @@ func (b *Branch) LostGuard() error {
 
 // mayRollBack reports whether the server may end the whole transaction with this error. For a lock timeout, that
 // depends on innodb_rollback_on_timeout.
-func mayRollBack(err error) bool { return spoils(err) || mysqlNumber(err) == myLockTimeout }
+func mayRollBack(err error) bool {
+	return spoils(err) || mysqlNumber(err) == myLockTimeout || mysqlNumber(err) == myLocksFull
+}
 
 func (b *Branch) noteConflict(err error) {
 	if err != nil && mayRollBack(err) {

@@ -117,7 +117,7 @@ func (p markedPostgres) prepare(ctx context.Context) error {
 type markedMySQL struct{ *mysql }
 
 func (m markedMySQL) begin(ctx context.Context) error {
-	if err := m.start(ctx, m.Isolation); mysqlNumber(err) != myUnsupported {
+	if err := m.start(ctx, m.Isolation); mysqlNumber(err) != myUnsupported && mysqlNumber(err) != myWrongValue {
 		return err
 	}
 	m.dialect = &galera{mysql: m.mysql}
@@ -130,7 +130,7 @@ func (m markedMySQL) prepare(ctx context.Context) error {
 	if err := m.marker.inMySQL(ctx, m.conn, m.Database.markers); err != nil {
 		return err
 	}
-	err := m.commitAlone(ctx)
+	err := m.Database.semiSync.commit(ctx, m.conn, m.xa("END"), m.xa("COMMIT")+" ONE PHASE")
 	if hasCommitted(err) {
 		m.release(true)
 	}

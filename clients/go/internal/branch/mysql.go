@@ -20,6 +20,10 @@ const (
 	mysqlAfterOnce = "SET innodb_lock_wait_timeout = CAST(IF(@triumvir_timeout = 50, 5, @triumvir_timeout) AS UNSIGNED)"
 	mysqlRestore   = "SET innodb_lock_wait_timeout = CAST(COALESCE(@triumvir_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED)"
 
+	// With a binary log, a crash of MariaDB turns `XA COMMIT … ONE PHASE` back into prepared work. So an XA transaction
+	// may end in that way only if its XA START has had this prefix, which fails with myWrongValue on such a server.
+	unlessBinaryLog = "/*M! SET STATEMENT sql_warnings = 2 * @@log_bin FOR */ "
+
 	// Only MariaDB reads this comment.
 	mysqlServer = "COALESCE(/*M! 'mariadb', */ 'mysql')"
 
@@ -45,6 +49,8 @@ type mysql struct {
 	server string
 	// Whether it has begun alone, and has left the session's lock timeout as it is.
 	hasOwnTimeout bool
+	// Whether it has begun alone in MariaDB with a binary log, and so must be prepared.
+	hasBinaryLog bool
 }
 
 func (m *mysql) xa(verb string) string {
@@ -140,7 +146,22 @@ func (m *mysql) start(ctx context.Context, isolation string) error {
 	if isolation != "" {
 		statements = append(statements, "SET TRANSACTION ISOLATION LEVEL "+isolation)
 	}
-	m.startFailure = m.exec(ctx, append(statements, m.xa("START"))...)
+	return m.startWith(ctx, append(statements, m.xaStart())...)
+}
+
+func (m *mysql) xaStart() string {
+	if m.IsLocal || m.commits != nil && !m.hasBinaryLog {
+		return unlessBinaryLog + m.xa("START")
+	}
+	return m.xa("START")
+}
+
+// startWith runs statements that end with xaStart.
+func (m *mysql) startWith(ctx context.Context, statements ...string) error {
+	if m.startFailure = m.exec(ctx, statements...); m.commits != nil && mysqlNumber(m.startFailure) == myWrongValue {
+		m.hasBinaryLog = true
+		m.startFailure = m.exec(ctx, m.xaStart())
+	}
 	m.hasStarted = m.startFailure == nil
 	return m.startFailure
 }
@@ -148,9 +169,7 @@ func (m *mysql) start(ctx context.Context, isolation string) error {
 // startAfter sets the lock timeout and starts, in one round trip if the server allows that.
 func (m *mysql) startAfter(ctx context.Context, setTimeout string) error {
 	if m.server == "mariadb" && m.Isolation == "" {
-		m.startFailure = m.exec(ctx, compound(setTimeout, m.xa("START")))
-		m.hasStarted = m.startFailure == nil
-		return m.startFailure
+		return m.startWith(ctx, compound(setTimeout, m.xaStart()))
 	}
 	if err := m.exec(ctx, setTimeout); err != nil {
 		return err

@@ -100,6 +100,9 @@ func (s *Shared) Run(ctx context.Context, via *Point, statement string, args []a
 		if err := s.check(facts); err != nil {
 			return err
 		}
+		if _, lacksXA := s.dialect.(*galera); lacksXA && sqltext.EndsInMariaDB(statement) {
+			return s.Refuse(notInXA)
+		}
 		if facts.Verb == sqltext.Several {
 			return s.Refuse(several)
 		}

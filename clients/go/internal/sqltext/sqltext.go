@@ -47,6 +47,32 @@ func Ends(text string, dialect Dialect) Ending {
 	return ending(head, inFunction)
 }
 
+// clients/statements.json has the cases for these. They match the words of a statement, each followed by a space.
+var (
+	endsInMariaDB = regexp.MustCompile(`^(alter|backup|cache|change|check|commit|create|drop|flush|grant|install|lock|optimize|` +
+		`rename|repair|reset|revoke|rollback|start|stop|truncate|uninstall|analyze (local |no_write_to_binlog )?tables?|` +
+		`load index|set password|set (.* )?autocommit) |^begin (work )?$`)
+	keepsInMariaDB = regexp.MustCompile(`^((create|drop) (or replace )?(temporary|prepare)|rollback (work )?to) `)
+	setStatement   = regexp.MustCompile(`^set statement .*? for `)
+)
+
+// EndsInMariaDB reports whether a statement in text would end a transaction that is not an XA transaction. It cannot
+// tell what a procedure or a prepared statement does.
+func EndsInMariaDB(text string) bool {
+	words := ""
+	for _, token := range Tokens(text+"\n;", MySQL) {
+		if token == ";" {
+			if words = setStatement.ReplaceAllString(words, ""); endsInMariaDB.MatchString(words) && !keepsInMariaDB.MatchString(words) {
+				return true
+			}
+			words = ""
+		} else if len(words) < 200 {
+			words += strings.ToLower(token) + " "
+		}
+	}
+	return false
+}
+
 func ending(head [3]string, inFunction bool) Ending {
 	switch first := head[0]; {
 	case is(first, "commit"), is(first, "end") && !inFunction, is(first, "xa") && is(head[1], "end"),

@@ -46,6 +46,8 @@ export abstract class Branch {
   isolation = "read committed";
   /** Whether its work was rolled back, so that the transaction must be retried. */
   hasLostWork = false;
+  /** Whether a start has met MariaDB with a binary log. It finds out only for a commit without the cluster. */
+  hasBinaryLog = false;
   /** How far its first commit has come. After `succeeded`, no error means that the server has rolled back. */
   commitStage?: "sent" | "succeeded";
   /** Settles when the library has its connection back. */

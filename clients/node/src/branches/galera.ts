@@ -1,5 +1,5 @@
-// The transaction of a local step on a server without XA. That cannot refuse a COMMIT, so a savepoint shows whether the
-// transaction is still the one that has begun.
+// The transaction of a local step without XA: on Galera, and in MariaDB with a binary log. The server cannot refuse a
+// COMMIT then, so a savepoint shows whether the transaction is still the one that has begun.
 
 import { serverCode } from "../common/errors";
 import { ignore } from "../common/waiting";
@@ -10,7 +10,7 @@ import { UNGUARDED } from "./mistakes";
 export const NO_XA = "1235";
 const NO_SAVEPOINT = "1305";
 // With these errors, the server may roll back by itself. For a lock timeout, that depends on innodb_rollback_on_timeout.
-const CONFLICT = /^(1020|1205|1213)$/;
+const CONFLICT = /^(1020|1205|1206|1213)$/;
 const GUARD = "SAVEPOINT triumvir_guard";
 // Otherwise the statements that the driver has queued behind a deadlock would commit by themselves.
 const FENCE = "SET @triumvir_autocommit = @@autocommit, autocommit = 0";

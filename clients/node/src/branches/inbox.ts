@@ -181,7 +181,7 @@ export class MysqlInbox implements Inbox {
       const row = `'', '${randomUUID()}', '${branch.entry.state.id}', '2000-01-01'`;
       return alreadyDone(branch, key, async () => {
         await branch.stop();
-        await branch.start();
+        await branch.start(undefined, true);
         return branch.confirm(`${MYSQL_INSERT} (${row})`);
       });
     }

@@ -33,7 +33,7 @@ export const ROLLED_BACK = "ROLLBACK inside a distributed transaction. To go on 
 export const NOT_IN_XA =
   "COMMIT, ROLLBACK, BEGIN, XA or a change of the schema inside a distributed transaction. Remove it";
 export const UNGUARDED =
-  "a statement has ended the transaction of a local step, which Galera cannot prevent. " +
+  "a statement has ended the transaction of a local step, which this server cannot prevent. " +
   "Remove the COMMIT, the ROLLBACK or the change of the schema";
 export const FAILED =
   "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint";

@@ -11,7 +11,7 @@ import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
 import { MysqlInbox } from "./inbox";
 import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
 import { isAcknowledged, look } from "./semisync";
-import { changesSession, ofMysql, type Scanned } from "./statements";
+import { changesSession, endsWithoutXa, ofMysql, type Scanned } from "./statements";
 
 const XA_FORMAT = 1414943281;
 const NAME_MAX = 40;
@@ -21,6 +21,10 @@ const TIMEOUT = "innodb_lock_wait_timeout";
 const RESTORE = `SET ${TIMEOUT} = CAST(COALESCE(@triumvir_timeout, @@${TIMEOUT}) AS UNSIGNED)`;
 // With this, MariaDB ends the session if its closing never arrives. The adapter may lack the right to do so.
 const ENDS_SILENCE = "SET wait_timeout = 1, idle_write_transaction_timeout = 1";
+// With a binary log, a crash of MariaDB turns `XA COMMIT … ONE PHASE` back into prepared work. So an XA transaction may
+// end in that way only if its XA START has had this prefix, which fails with `HAS_BINARY_LOG` on such a server.
+const UNLESS_BINARY_LOG = "/*M! SET STATEMENT sql_warnings = 2 * @@log_bin FOR */ ";
+const HAS_BINARY_LOG = "1231";
 // No database sees a deadlock that spans two of them. Only a timeout ends it. This replaces the server's default.
 const shortened = (before: string) => `CAST(IF(${before} = 50, 5, ${before}) AS UNSIGNED)`;
 
@@ -28,7 +32,6 @@ export class Mysql extends Branch {
   readonly nothing = "DO 0";
   readonly isStrict = this.entry.isRegistered;
   readonly incurable = /^(1020|1213)$/;
-  readonly parse = ofMysql;
   /** The steps of a run share one id, and a replica with parallel appliers can fail if an XA id commits twice. */
   private readonly globalId = this.entry.state.step?.database ? randomUUID() : this.entry.state.id;
   private readonly xid = `'${this.globalId}','${this.entry.participant}',${XA_FORMAT}`;
@@ -38,7 +41,7 @@ export class Mysql extends Branch {
   private isDirty = false;
   /** From a vote until its commit, the session may have prepared work, and a short idle timeout. */
   private isVoting = false;
-  /** Takes the place of the XA transaction, if this is a local step and the server has no XA. */
+  /** Takes the place of the XA transaction, if the branch is never prepared, and XA cannot commit it. */
   private galera?: Galera;
 
   async begin(): Promise<void> {
@@ -51,16 +54,24 @@ export class Mysql extends Branch {
     await this.start();
   }
 
-  async start(isolation = this.entry.isolation ?? this.session.isolation): Promise<void> {
+  /** With `isLocal`, the branch is never prepared. */
+  async start(
+    isolation = this.entry.isolation ?? this.session.isolation,
+    isLocal = Boolean(this.entry.state.step?.database),
+  ): Promise<void> {
     const { isDirty } = this;
+    const start = `XA START ${this.xid}`;
+    const prefix = isLocal || this.entry.state.onePhase ? UNLESS_BINARY_LOG : "";
     // A transaction that somebody has left open in the pool would make every later block fail.
     this.isDirty = true;
     this.galera = undefined;
     try {
-      await this.ask(...(isolation ? [`SET TRANSACTION ISOLATION LEVEL ${isolation}`] : []), `XA START ${this.xid}`);
+      await this.ask(...(isolation ? [`SET TRANSACTION ISOLATION LEVEL ${isolation}`] : []), prefix + start);
     } catch (error) {
-      if (serverCode(error) !== NO_XA || !this.entry.state.step?.database) throw error;
-      this.galera = await Galera.start(this, isolation);
+      this.hasBinaryLog = serverCode(error) === HAS_BINARY_LOG;
+      if (isLocal && (this.hasBinaryLog || serverCode(error) === NO_XA)) this.galera = await Galera.start(this, isolation);
+      else if (this.hasBinaryLog) await this.ask(start);
+      else throw error;
     }
     [this.hasStarted, this.isDirty] = [true, isDirty];
   }
@@ -127,7 +138,7 @@ export class Mysql extends Branch {
   }
 
   beginAgain(): Promise<void> {
-    return this.start("repeatable read");
+    return this.start("repeatable read", true);
   }
 
   async confirm(...writes: string[]): Promise<boolean> {
@@ -149,6 +160,12 @@ export class Mysql extends Branch {
       const code = Number(serverCode(error));
       return expected.includes(code) ? code : Promise.reject(error);
     });
+  }
+
+  parse(sql?: string): Scanned[] {
+    const all = ofMysql(sql);
+    if (!this.galera) return all;
+    return all.map((one) => (endsWithoutXa(one) ? { ...one, mistake: one.mistake ?? NOT_IN_XA } : one));
   }
 
   before(): undefined {

@@ -36,6 +36,12 @@ const TOKEN =
 // The same in MariaDB and MySQL, with the same groups. The text of an executable comment counts.
 const MYSQL_TOKEN =
   /(?:--(?!\S)|#)[^\n]*|\/\*M?!\d*|\/\*.*?\*\/|'[^'\\]*(?:\\.[^'\\]*)*'|()(`[^`]*`|"[^"\\]*(?:\\.[^"\\]*)*"|[@\w$\x80-\uffff]+)|;/gs;
+// In MariaDB and MySQL, these end a transaction that is not an XA transaction. clients/statements.json has the cases.
+const ENDS = new RegExp(
+  "^(set statement .*?for )?(begin (work )?$|rollback (?!(work )?to )|(create|drop) (?!(or replace )?(temporary|prepare) )|" +
+    "(alter|backup|cache|change|check|commit|flush|grant|install|lock|optimize|rename|repair|reset|revoke|start|stop|" +
+    "truncate|uninstall|analyze (local |no_write_to_binlog )?tables?|load index|set password|set .*\\bautocommit) )",
+);
 const WORDS_MAX = 12;
 const LEVELS = ["readuncommitted", "readcommitted", "repeatableread", "serializable"];
 
@@ -82,6 +88,11 @@ function scan(sql: string | undefined, tokens: RegExp): Scanned[] {
 export function changesSession({ verb, words }: Scanned, kind: string): boolean {
   const local = kind === "postgres" ? /^(re)?set (local|transaction|constraints) / : /^set (@\w|statement |transaction )/;
   return verb === "set" && !local.test(words);
+}
+
+/** Whether a statement from `ofMysql` would end a transaction without XA, and the gate makes no savepoint of it. */
+export function endsWithoutXa({ verb, words }: Scanned): boolean {
+  return /^(other|set|lock)$/.test(verb) && ENDS.test(words);
 }
 
 /** The savepoint that a statement names. */

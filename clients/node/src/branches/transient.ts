@@ -3,9 +3,10 @@
 import { AlreadyDone, causes, codeOf, Conflict, type Failure, serverCode, Unavailable, Unknown } from "../common/errors";
 import { shared } from "../common/shared";
 
-// The classes of SQLSTATE for deadlocks and conflicts, and for too many connections or prepared transactions. 55P03 is a
-// lock timeout. In MariaDB and MySQL, most errors have only the SQLSTATE HY000, so their numbers count.
-const CONTENTION = /^(40...|53...|55P03|1020|1040|1205|1213|1402|1613|1614|3572)$/;
+// The classes of SQLSTATE for deadlocks and conflicts, and for a lack of disk, memory, connections or prepared
+// transactions. 55P03 is a lock timeout. In MariaDB and MySQL, most errors have only the SQLSTATE HY000, so their numbers count.
+const CONTENTION =
+  /^(40...|53...|55P03|1020|1021|1037|1040|1041|1114|1135|1203|1205|1206|1213|1226|1402|1613|1614|1637|3572)$/;
 // A lock timeout, or too many connections.
 const CONGESTION = /^(55P03|1205|53300|1040)$/;
 // A lost connection, or a server that starts or stops. The numbers from 45000 on are those of MariaDB's connector.

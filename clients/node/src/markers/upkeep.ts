@@ -32,6 +32,7 @@ export class Upkeep {
   private checking?: Promise<void>;
   private checkDue = -Infinity;
   private warningDue = -Infinity;
+  private hasMetBinaryLog = false;
   /** How many markers were written since the last sweep. The first use sweeps, too. */
   private markers = SWEEP_AFTER;
 
@@ -77,6 +78,12 @@ export class Upkeep {
       `${name}: its transactions go through the cluster, because the table for one-phase commits cannot be used (${why}). ` +
         `If it is missing, create it, and grant SELECT, INSERT and DELETE on it: ${create.join("; ")}`,
     );
+  }
+
+  warnOfBinaryLog(): void {
+    const { cluster, name } = this.side;
+    if (!this.hasMetBinaryLog) cluster.warn(`${name}: its transactions go through the cluster, because this MariaDB has a binary log`);
+    this.hasMetBinaryLog = true;
   }
 
   /** All transactions that come meanwhile wait for it, so none of them may cancel it. */

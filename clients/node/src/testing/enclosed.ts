@@ -5,7 +5,7 @@ import type { Driver, Method, Native } from "../branches/driver";
 import type { Inbox } from "../branches/inbox";
 import { NOT_IN_XA } from "../branches/mistakes";
 import type { BranchClass, Source } from "../branches/source";
-import { isolationIn, ofMysql, ofPostgres, type Scanned } from "../branches/statements";
+import { endsWithoutXa, isolationIn, ofMysql, ofPostgres, type Scanned } from "../branches/statements";
 import { AlreadyDone, NotPrepared, serverCode } from "../common/errors";
 import type { Key } from "../common/receiving";
 import { lenders, single } from "../drivers/lenders";
@@ -17,9 +17,6 @@ import { isPostgres } from "../markers/side";
 const SAVEPOINT = "SAVEPOINT triumvir_test";
 const [UNDO, KEEP] = [`ROLLBACK TO ${SAVEPOINT}`, `RELEASE ${SAVEPOINT}`];
 const NO_TRANSACTION = /^(25P01|1305)$/;
-// Outside an XA transaction, MariaDB and MySQL would end the test's transaction at these statements.
-const ENDS =
-  /^((create|drop) (?!temporary )|begin $|rollback (?!(work )?to )|set .*\bautocommit |(commit|start|alter|rename|truncate|lock|grant|revoke|analyze table|check|optimize|repair|flush) )/;
 
 const OVER = "the test has ended its transaction or stopped the server, and this work would really commit";
 
@@ -132,7 +129,7 @@ function asSavepoint(base: typeof Branch, outer: Outer): BranchClass {
     before(statements: Scanned[]): undefined {
       for (const one of statements) {
         if (!isPostgres(this)) {
-          if (/^(other|set|lock)$/.test(one.verb) && ENDS.test(one.words)) this.gate.note(NOT_IN_XA);
+          if (endsWithoutXa(one)) this.gate.note(NOT_IN_XA);
         } else if (one.verb === "isolate" && !this.gate.isUsed) this.isolation = isolationIn(one) ?? this.isolation;
       }
     }

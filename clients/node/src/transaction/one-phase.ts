@@ -93,6 +93,7 @@ export class OnePhase {
   private async asWriter(held: Held): Promise<Writer | undefined> {
     const [branch, upkeep] = [held.branch as Branch, this.upkeeps.get(held.visit.participant) as Upkeep];
     const { table } = upkeep;
+    if (branch.hasBinaryLog) return void upkeep.warnOfBinaryLog();
     if (!table) return void upkeep.warnOfLack();
     if (!(await mayInsert(branch, table))) return undefined;
     const isBlind = branch instanceof Postgres && branch.hidesWarnings();

@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { changesSession, isolationIn, nameIn, ofMysql, ofPostgres } from "../../dist/branches/statements.js";
+import { changesSession, endsWithoutXa, isolationIn, nameIn, ofMysql, ofPostgres } from "../../dist/branches/statements.js";
+import { isTransient } from "../../dist/branches/transient.js";
 
-const { cases } = JSON.parse(readFileSync(new URL("../../../statements.json", import.meta.url)));
+const { cases, errors, without_xa: withoutXa } = JSON.parse(readFileSync(new URL("../../../statements.json", import.meta.url)));
 
 function kindOf(statement, server) {
   const { verb, mistake } = statement;
@@ -26,3 +27,12 @@ for (const [server, scan] of Object.entries({ postgres: ofPostgres, mariadb: ofM
     });
   }
 }
+
+test("the shared statements that end a transaction without XA are found", () => {
+  assert.deepEqual([...withoutXa.ends, ...withoutXa.keeps].filter((sql) => ofMysql(sql).some(endsWithoutXa)), withoutXa.ends);
+});
+
+test("the shared errors of MariaDB that are transient, such as a full table, are retried", () => {
+  const isRetried = (errno) => isTransient(Object.assign(new Error("of MariaDB"), { errno, sqlState: "HY000" }));
+  assert.deepEqual([...errors.transient, ...errors.final].filter(isRetried), errors.transient);
+});

@@ -2,13 +2,18 @@
 
 import json
 from pathlib import Path
+from unittest import mock
 
 import pytest
+from libraries import need
 
 from triumvir.registered import settings
-from triumvir.sql.scanner import classify
+from triumvir.sql.scanner import classify, ends_in_mariadb
+from triumvir.transactions.attempts import may_pass
+from triumvir.transactions.state import State
 
-SHARED = json.loads((Path(__file__).parents[3] / "statements.json").read_text(encoding="utf-8"))["cases"]
+FILE = json.loads((Path(__file__).parents[3] / "statements.json").read_text(encoding="utf-8"))
+SHARED = FILE["cases"]
 # The kinds for which the package has another word.
 KINDS = {
     "other-end": "forbidden",
@@ -33,6 +38,19 @@ def test_the_shared_cases(case):
         assert (found.kind, found.name) == (kind, case.get("savepoint") or case.get("isolation", ""))
         assert found.changes_session == ("set-session" in kinds)
         assert (found.has_lock, found.isolates) == ("lock" in kinds, "isolate" in kinds)
+
+
+def test_what_ends_a_transaction_without_xa() -> None:
+    """Proves: the package refuses the same statements as the others."""
+    ends, keeps = FILE["without_xa"]["ends"], FILE["without_xa"]["keeps"]
+    assert [*filter(ends_in_mariadb, ends + keeps)] == ends
+
+
+def test_the_transient_errors_of_mariadb() -> None:
+    """Proves: a full disk or table is retried, as in PostgreSQL, and a mistake in the data is not."""
+    error, transient = need("pymysql").OperationalError, FILE["errors"]["transient"]
+    state = State(mock.Mock(patience=0))
+    assert [one for one in transient + FILE["errors"]["final"] if may_pass(error(one, ""), state)] == transient
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ class Mysql(Branch):
         connection = self.connection
         self.own(connection)
         self.is_open = True
-        yield from map(self.execute, self.sql.first)
+        yield from xa.start(self.sql, self.ask, bool(self.terms.state.one_phase))
         self.has_started = True
         ping, close = connection.ping, connection.close
 

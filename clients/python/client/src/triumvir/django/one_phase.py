@@ -22,7 +22,7 @@ class Alias:
     def __init__(self, connection: Any, branch: Branch, table: CommitTable, table_name: str | None) -> None:
         self.connection, self.branch, self.table, self.table_name = connection, branch, table, table_name
         self.terms: Terms = branch.terms
-        self.kind = branch.kind
+        self.kind, self.sql = branch.kind, branch.sql
 
     def ask(self, statement: str) -> Steps[str | None]:
         return self.branch.ask(statement)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from typing import Protocol
 
+from ..sql import Sql
 from ..sql.standby import Session
 from ..steps import Steps
 from ..transactions.terms import Terms
@@ -15,6 +16,7 @@ class Candidate(Session, Protocol):
     """A branch that has begun without the cluster, and can still be prepared."""
 
     terms: Terms
+    sql: Sql
     table: CommitTable
     table_name: str | None
     """`None` if the database lacks the table."""

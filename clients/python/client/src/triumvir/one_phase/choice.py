@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..sql import identity, notices
+from ..sql import UNLESS_BINARY_LOG, identity, notices
 from ..steps import Steps
 from ..transactions.branches import Branches
 from .candidate import Candidate
@@ -51,6 +51,9 @@ def is_known_writer(branch: Candidate) -> bool:
 
 
 def can_commit(writer: Candidate) -> Steps[bool]:
+    if writer.kind != "postgres" and not writer.sql.first[-1].startswith(UNLESS_BINARY_LOG):
+        writer.table.warn_of_binary_log()
+        return False
     if not writer.table_name:
         writer.table.warn()
         return False

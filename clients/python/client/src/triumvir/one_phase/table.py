@@ -51,6 +51,7 @@ class CommitTable(Table):
     """Threads share it without a lock, because a lost note costs at most another check or sweep."""
 
     subject = "this transaction"
+    _has_met_binary_log = False
 
     def __init__(self, name: str, source: Any, connect: Callable[[Held], Steps[Driver]], is_async: bool) -> None:
         super().__init__(name, source, connect, is_async)
@@ -85,6 +86,11 @@ class CommitTable(Table):
                 "Create it, and grant SELECT, INSERT and DELETE on it: %s",
                 *(self.name, self._refusal, "; ".join(self.sql[self.kind]["create"])),
             )
+
+    def warn_of_binary_log(self) -> None:
+        if not self._has_met_binary_log:
+            self._has_met_binary_log = True
+            log.warning("%s: transactions go through the cluster, because this MariaDB has a binary log", self.name)
 
     def marker(self, table: str, key: str) -> str:
         """The statement that inserts it."""

@@ -33,6 +33,8 @@ PIPELINE = "the connection is in a pipeline, where the answer to a COMMIT would 
 class Held:
     restart = "ROLLBACK AND CHAIN"
     """This statement drops all work in PostgreSQL, and leaves a transaction open."""
+    has_savepoint = False
+    """Whether the guard is a savepoint that has yet to be released. The server then refuses no commit."""
 
     def __init__(self, terms: Terms, source: Any, connect: Callable[[Held], Steps[Driver]]) -> None:
         self.terms, self.source, self.state, self.connect = terms, source, terms.state, connect
@@ -124,7 +126,7 @@ class Held:
             self.number = yield from abandoned.admit(terms.participant, driver.connection, self.ask)
             self.sql = statements
             self.must_close = yield from identity.is_mariadb(driver.connection, self.ask)
-            yield from self.send(self.sql.first)
+            yield from xa.start(self.sql, self.ask, bool(self.state.one_phase))
         self.has_started = True
         yield from take_message(self)
 

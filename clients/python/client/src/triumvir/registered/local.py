@@ -18,12 +18,14 @@ from .held import Held
 NOT_SUPPORTED, NO_SAVEPOINT = 1235, 1305
 # The server may roll back by itself after these: a changed row, a lock timeout, too many locks, a deadlock.
 ROLLING_BACK = (1020, 1205, 1206, 1213)
-# Galera has no XA. There, the guard is a savepoint, which any end of the transaction drops.
+# On Galera, and in MariaDB with a binary log, the guard is a savepoint, which any end of the transaction drops.
 RELEASE_GUARD = "RELEASE SAVEPOINT triumvir_guard"
+# Autocommit is off meanwhile, so that no statement commits by itself after a rollback that the package has not seen.
+FENCE, UNFENCE = "SET @triumvir_autocommit = @@autocommit, autocommit = 0", "SET autocommit = @triumvir_autocommit"
 WITHOUT_XA = sql.Sql(
-    ["START TRANSACTION", "SAVEPOINT triumvir_guard"],
-    ["COMMIT AND NO CHAIN"],
-    ["DO 0", "ROLLBACK AND NO CHAIN", "DO 0"],
+    [FENCE, "START TRANSACTION", "SAVEPOINT triumvir_guard"],
+    ["COMMIT AND NO CHAIN", UNFENCE],
+    ["DO 0", "ROLLBACK AND NO CHAIN", UNFENCE],
     beginning=2,
 )
 
@@ -31,8 +33,8 @@ WITHOUT_XA = sql.Sql(
 class LocalHeld(Held):
     is_visible = False
     """Whether the COMMIT has succeeded. The standby server may still lack it."""
-    has_savepoint = has_lost_savepoint = False
-    """Whether a savepoint is the guard and has yet to be released, and whether it was gone by then."""
+    has_lost_savepoint = False
+    """Whether the guard's savepoint was gone at its release."""
     checked_as: str | None = None
     """The participant to whose database the connection must lead, if the cluster has one of this name."""
 
@@ -73,13 +75,13 @@ class LocalHeld(Held):
     def begin_in_mariadb(self) -> Steps[None]:
         # The server itself refuses COMMIT and ROLLBACK in an XA transaction.
         xid = f"'{uuid.uuid4()}','triumvir-local'"
-        start, end = f"XA START {xid}", f"XA END {xid}"
+        start, end = f"{sql.UNLESS_BINARY_LOG}XA START {xid}", f"XA END {xid}"
         self.sql = sql.Sql([start], [end, f"XA COMMIT {xid} ONE PHASE"], [end, f"XA ROLLBACK {xid}", "DO 0"])
         try:
             yield from self.ask(start)
             return
         except Exception as error:
-            if not has_code(error, NOT_SUPPORTED):
+            if not has_code(error, NOT_SUPPORTED, sql.HAS_BINARY_LOG):
                 raise
         # START TRANSACTION would commit an open transaction.
         if (yield from self.ask("SELECT 0 /*M! + @@in_transaction */")) != "0":

@@ -15,8 +15,8 @@ from ..causes import causes, mysql_number, sqlstate
 from ..errors import NotPrepared
 from ..sql import xa
 from ..sql.drivers import is_idle
-from ..sql.mistakes import COMMITTED, FAILED, ROLLED_BACK
-from ..sql.scanner import Statement, classify
+from ..sql.mistakes import COMMITTED, FAILED, NOT_IN_XA, ROLLED_BACK
+from ..sql.scanner import Statement, classify, ends_in_mariadb
 from ..steps import Steps
 from . import settings
 from .savepoints import Point, Savepoints
@@ -121,6 +121,8 @@ class Watch:
         if kind == "commit" and point:
             yield from self.restore_settings(point)
             return self.release(point) or self.idle()
+        if self.held.has_savepoint and ends_in_mariadb(text):
+            self.refuse(NOT_IN_XA)
         if kind == "savepoint":
             self.savepoints.add(statement.name)
         elif kind == "release":

@@ -30,6 +30,10 @@ MYSQL_RESTORE = (
 )
 # With this, MariaDB ends the session if its closing never arrives. The adapter may lack the right to do so.
 MARIADB_ENDS_SILENCE = "SET wait_timeout = 1, idle_write_transaction_timeout = 1"
+# With a binary log, a crash of MariaDB turns `XA COMMIT … ONE PHASE` back into prepared work. So an XA transaction may
+# end in that way only if its XA START has had this prefix, which fails with `HAS_BINARY_LOG` on such a server.
+UNLESS_BINARY_LOG = "/*M! SET STATEMENT sql_warnings = 2 * @@log_bin FOR */ "
+HAS_BINARY_LOG = 1231
 # How often a storage engine has had something to roll back in this session.
 MYSQL_ROLLBACKS = (
     "SELECT variable_value FROM /*M! information_schema. */ /*!80000 performance_schema. */ session_status "

@@ -226,11 +226,13 @@ class MysqlInbox(Inbox):
         values = f"'', '{uuid.uuid4()}', '{self.branch.terms.txn}', '2000-01-01'"
         insert = f"INSERT INTO triumvir_received (consumer, id, txn, at) VALUES ({values})"
         yield from self.end()
-        yield from self.start()
-        xid = sql.xid_of(self.branch.terms)
-        for statement in (insert, f"XA END {xid}", f"XA COMMIT {xid} ONE PHASE"):
-            yield from self.branch.ask(statement)
-        self.branch.has_started = False
+        try:
+            for statement in ("START TRANSACTION", insert, "COMMIT AND NO CHAIN"):
+                yield from self.branch.ask(statement)
+        except Exception:
+            with suppress(Exception):
+                yield from self.branch.ask("ROLLBACK AND NO CHAIN")
+            raise
 
     def prepared_holder(self) -> Steps[str | None]:
         yield from self.end()

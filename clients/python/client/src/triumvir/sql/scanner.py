@@ -52,6 +52,14 @@ CERTAIN_WRITE = re.compile(
     re.S,
 )
 CHANGING = re.compile(r"(?:insert|update|delete|merge)\s")
+# In MariaDB, these end a transaction that is not an XA transaction. clients/statements.json has the cases.
+ENDING = re.compile(
+    r"(?:alter|backup|cache|change|check|commit|flush|grant|install|lock|optimize|rename|repair|reset|revoke|start|stop"
+    r"|truncate|uninstall|begin(?:\s+work)?$|analyze\s+(?:(?:local|no_write_to_binlog)\s+)?tables?|load\s+index"
+    r"|rollback(?!\s+(?:work\s+)?to\b)|set\s+password|set\s.*\bautocommit"
+    r"|(?:create|drop)(?!\s+(?:or\s+replace\s+)?(?:temporary|prepare)\b))\b",
+    re.S,
+)
 CACHED_LENGTH_MAX = 2000
 
 
@@ -89,6 +97,11 @@ def may_write(text: str, is_mysql: bool) -> bool:
 def must_write(text: str, is_mysql: bool) -> bool:
     """Also finds a write after a comment, after another statement, or in a WITH."""
     return any(map(CERTAIN_WRITE.match, split(without_quotes(text, is_mysql, unquoted), is_mysql)))
+
+
+def ends_in_mariadb(text: str) -> bool:
+    """It cannot tell what a procedure or a prepared statement does."""
+    return any(map(ENDING.match, split(without_quotes(text, True, unquoted), True)))
 
 
 def classify(text: str, is_mysql: bool) -> Statement:

@@ -1,4 +1,4 @@
-"""Rolls back or restarts an XA transaction of MariaDB or MySQL."""
+"""Starts, rolls back or restarts an XA transaction of MariaDB or MySQL."""
 
 from __future__ import annotations
 
@@ -12,6 +12,22 @@ from .mistakes import FAILED, LATE_ISOLATION
 
 # The errors of XA ROLLBACK that say that nothing is left: the id is unknown, or the server has rolled back itself.
 NOTHING_LEFT = (1397, 1402, 1613, 1614)
+
+
+def start(statements: sql.Sql, ask: Callable[[str], Steps[str | None]], is_one_phase: bool) -> Steps[None]:
+    """Sends the first statements. If the branch can commit in one phase, its XA START keeps the prefix for restarts."""
+    *settings, plain = statements.first
+    for statement in settings:
+        yield from ask(statement)
+    if is_one_phase:
+        try:
+            yield from ask(sql.UNLESS_BINARY_LOG + plain)
+            statements.first[-1] = sql.UNLESS_BINARY_LOG + plain
+            return
+        except Exception as error:
+            if not has_code(error, sql.HAS_BINARY_LOG):
+                raise
+    yield from ask(plain)
 
 
 def isolate(

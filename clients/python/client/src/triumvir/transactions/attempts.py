@@ -19,11 +19,12 @@ from .turns import Turns
 
 log = logging.getLogger("triumvir")
 
-# The classes of SQLSTATE that pass: lost connections, deadlocks and conflicts, too many connections or prepared
-# transactions, and a server that starts or stops. 55P03 is a lock timeout.
+# The classes of SQLSTATE that pass: lost connections, deadlocks and conflicts, a lack of disk, memory, connections or
+# prepared transactions, and a server that starts or stops. 55P03 is a lock timeout.
 PASSING = re.compile("08|40|53|57P0[123]|55P03")
 # The same in MariaDB and MySQL, where most errors have only the SQLSTATE HY000. Those from 2000 are the driver's.
 PASSING_NUMBERS = {1020, 1040, 1053, 1205, 1213, 1402, 1613, 1614, 1927, 2002, 2003, 2006, 2013, 2055, 3572, 4031}
+PASSING_NUMBERS |= {1021, 1037, 1041, 1114, 1135, 1203, 1206, 1226, 1637}
 # Those of both that say that a connection is lost, or cannot be opened.
 LOST = re.compile("08|57P0[123]")
 LOST_NUMBERS = {1053, 1927, 2002, 2003, 2006, 2013, 2055, 4031}
