@@ -258,11 +258,13 @@ async def test_a_second_database_drops_out_only_in_postgres(app):
 
 
 @only_postgres
-@pytest.mark.parametrize("how", ["lock", "hidden write", "serializable"])
+@pytest.mark.parametrize("how", ["lock", "hidden write", "serializable", "sequence"])
 @using([*THREADS, *DJANGO])
 async def test_a_reader_that_does_more_is_a_writer(app, how):
     number = next(numbers)
     servers.query("stock", f"insert into t values ({number})")
+    # Only the first of 32 calls of nextval gets a transaction id.
+    servers.query("stock", f"create sequence s{number}; grant all on s{number} to public; select nextval('s{number}')")
     if how == "serializable":
         options = mock.patch.dict(os.environ, PGOPTIONS="-c default_transaction_isolation=serializable")
     else:
@@ -271,6 +273,7 @@ async def test_a_reader_that_does_more_is_a_writer(app, how):
         "lock": f"select n from t where n = {number} for share",
         "hidden write": f"with gone as (delete from t where n = {number}) select 1",
         "serializable": "select 1",
+        "sequence": f"select nextval('s{number}')",
     }[how]
     with options:
         txn = await app.run(app.connected, reads=["stock"], then=lambda _: app.execute(statement, "stock"))
