@@ -44,14 +44,11 @@ pub(super) struct Postgres {
 
 impl Postgres {
     pub(super) async fn ask(session: &mut dyn Session) -> anyhow::Result<Self> {
-        // Behind a pooler, the fence could stay for other clients. A pooler does not pass on the encoding that every
-        // driver names in its first message. The default shows that one, even after a SET.
-        session
-            .execute("SET LOCAL client_encoding TO DEFAULT")
-            .await?;
+        // Behind a pooler, the fence could stay for other clients.
+        let is_direct = session.is_direct().await?;
         let query = format!(
             "SELECT json_build_object('place', {PLACE}, \
-             'is_fenced', bool_or(name = 'client_encoding' AND source = 'client'), \
+             'is_fenced', {is_direct}, \
              'can_watch_client', bool_or(name = '{WATCH_CLIENT}' AND setting = '0') AND version() ~ 'linux', \
              'keeps_snapshot', current_setting('default_transaction_isolation') !~ '^read')::text FROM pg_settings"
         );

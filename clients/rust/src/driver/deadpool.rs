@@ -55,6 +55,10 @@ impl Session for DeadpoolSession {
         }))
     }
 
+    async fn is_direct(&mut self) -> anyhow::Result<bool> {
+        super::tokio_postgres::is_direct(self.cancel_token(), self).await
+    }
+
     async fn end(mut self: Box<Self>, statements: &str) -> anyhow::Result<()> {
         self.batch_execute(statements).await?;
         self.0 = None;

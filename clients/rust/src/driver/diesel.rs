@@ -63,6 +63,10 @@ impl Session for DieselSession {
             .optional()?)
     }
 
+    async fn is_direct(&mut self) -> anyhow::Result<bool> {
+        super::tokio_postgres::is_direct(self.cancel_token(), self).await
+    }
+
     async fn end(mut self: Box<Self>, statements: &str) -> anyhow::Result<()> {
         // Diesel learns of the end only by its own ROLLBACK.
         Session::execute(&mut *self, &format!("{statements}; BEGIN")).await?;

@@ -17,6 +17,8 @@ mod diesel;
 mod sea_orm;
 #[cfg(any(feature = "sqlx-postgres", feature = "sqlx-mysql"))]
 mod sqlx;
+#[cfg(any(feature = "deadpool-postgres", feature = "diesel-async"))]
+mod tokio_postgres;
 
 use std::any::Any;
 use std::error::Error;
@@ -71,9 +73,38 @@ pub trait Session: Any + Send {
     /// Sends `statements`, which end the transaction. If they succeed, returns the connection to its pool.
     async fn end(self: Box<Self>, statements: &str) -> anyhow::Result<()>;
 
+    /// For PostgreSQL: whether the server has begun its session for this connection, and not for a pooler. Only then may the
+    /// crate change the session's settings.
+    ///
+    /// If the library shows the process id that it has got at its login, compare that with `pg_backend_pid()`. The default
+    /// is wrong behind a PgBouncer that has `client_encoding` in its line for the database.
+    async fn is_direct(&mut self) -> anyhow::Result<bool> {
+        has_set_at_login(self, "client_encoding").await
+    }
+
     /// The first error of the work's statements since the last call. A driver for MariaDB and MySQL must implement
     /// this, because those servers let a transaction go on after an error.
     fn take_failure(&mut self) -> Option<String> {
         None
     }
+
+    /// For MariaDB: this transaction has no XA, so the server would obey a COMMIT or a change of the schema. A driver that
+    /// sees the work's statements should refuse those from now on.
+    fn refuse_commits(&mut self) {}
 }
+
+/// Whether `setting` was in the message that has begun the session in PostgreSQL.
+async fn has_set_at_login(
+    session: &mut (impl Session + ?Sized),
+    setting: &str,
+) -> anyhow::Result<bool> {
+    // The default shows the source of the first value, even after a SET.
+    let reset = format!("SET LOCAL {setting} TO DEFAULT");
+    session.execute(&reset).await?;
+    let query = format!("SELECT source FROM pg_settings WHERE name = '{setting}'");
+    Ok(session.query(&query).await?.as_deref() == Some("client"))
+}
+
+/// sqlx hides the process id of its login. But it sends this setting there, which PgBouncer can neither pass on nor set.
+#[cfg(feature = "sqlx-postgres")]
+const SET_BY_SQLX: &str = "extra_float_digits";

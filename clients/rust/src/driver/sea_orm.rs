@@ -8,7 +8,7 @@ use sea_orm::{
     DbErr, RuntimeErr, Statement, TransactionTrait,
 };
 
-use crate::driver::{Cause, Driver, Server, Session, async_trait};
+use crate::driver::{Cause, Driver, SET_BY_SQLX, Server, Session, async_trait, has_set_at_login};
 
 /// SeaORM cannot close a connection, so the server does. The pool notices that when it gets the connection back.
 const CLOSE: &str = "ROLLBACK; SELECT pg_terminate_backend(pg_backend_pid())";
@@ -61,6 +61,10 @@ impl Session for SeaOrmSession {
             .first()
             .map(|row| row.try_get_by_index(0))
             .transpose()?)
+    }
+
+    async fn is_direct(&mut self) -> anyhow::Result<bool> {
+        has_set_at_login(self, SET_BY_SQLX).await
     }
 
     async fn end(mut self: Box<Self>, statements: &str) -> anyhow::Result<()> {

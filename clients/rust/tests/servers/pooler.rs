@@ -21,7 +21,7 @@ impl Pooler {
             directory.path().display(),
         );
         let settings = format!(
-            "[databases]\n* = host={host} port={port} user=app\n[pgbouncer]\nunix_socket_dir = {sockets}\nauth_type = any\n\
+            "[databases]\n* = host={host} port={port} user=app client_encoding=UTF8\n[pgbouncer]\nunix_socket_dir = {sockets}\nauth_type = any\n\
              pool_mode = transaction\ndefault_pool_size = {connections}\nignore_startup_parameters = extra_float_digits\n"
         );
         std::fs::write(&file, settings)?;
@@ -39,8 +39,12 @@ impl Pooler {
         })
     }
 
-    pub(crate) fn pool(&self, database: &str) -> sqlx::Result<PgPool> {
+    pub(crate) fn url(&self, database: &str) -> String {
         let sockets = self.directory.path().display();
-        PgPool::connect_lazy(&format!("postgres:///{database}?host={sockets}&port=6432"))
+        format!("postgres:///{database}?host={sockets}&port=6432&user=app")
+    }
+
+    pub(crate) fn pool(&self, database: &str) -> sqlx::Result<PgPool> {
+        PgPool::connect_lazy(&self.url(database))
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use axum::extract::{Path, State};
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
+use triumvir::driver::Session as _;
 use triumvir::{Error, Isolation, OutboxRow};
 
-use crate::libraries::{Diesel, Library as _};
+use crate::libraries::{Diesel, Library, url};
 use crate::pooler::Pooler;
 use crate::shop::{Shop, assert_mistake};
 
@@ -255,6 +256,36 @@ async fn behind_a_pooler_there_is_no_fence() -> Result<()> {
     assert!(matches!(send(conflict).await, Err(Error::Leaked(_))));
     pool.send_alone(&shop.addition(1)).await?;
     assert_eq!(shop.counters().await?, [0, 2]);
+    Ok(())
+}
+
+/// Proves: each driver tells a pooler from the server, although the pooler's login names an encoding as a driver's does.
+#[tokio::test]
+async fn each_driver_notices_a_pooler() -> Result<()> {
+    async fn are_direct<L: Library>(urls: &[String]) -> Result<Vec<bool>> {
+        let mut answers = Vec::new();
+        for url in urls {
+            let mut session = L::open(url, 1).await?.begin("BEGIN").await?;
+            answers.push(session.is_direct().await?);
+        }
+        Ok(answers)
+    }
+    let pooler = Pooler::start(1)?;
+    // The pooler listens only after a moment.
+    while pooler.pool("stock")?.acquire().await.is_err() {
+        tokio::task::yield_now().await;
+    }
+    let urls = [url("stock"), pooler.url("stock")];
+    assert_eq!(are_direct::<PgPool>(&urls).await?, [true, false]);
+    assert_eq!(
+        are_direct::<deadpool_postgres::Pool>(&urls).await?,
+        [true, false]
+    );
+    assert_eq!(
+        are_direct::<sea_orm::DatabaseConnection>(&urls).await?,
+        [true, false]
+    );
+    assert_eq!(are_direct::<Diesel>(&urls).await?, [true, false]);
     Ok(())
 }
 

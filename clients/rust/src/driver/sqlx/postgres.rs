@@ -7,7 +7,7 @@ use sqlx::postgres::PgDatabaseError;
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, PgPool, Postgres, Row as _};
 
 use super::Begun;
-use crate::driver::{Cause, Driver, Server, Session, async_trait};
+use crate::driver::{Cause, Driver, SET_BY_SQLX, Server, Session, async_trait, has_set_at_login};
 
 pub struct PgSession(Begun<Postgres>);
 
@@ -48,6 +48,10 @@ impl Session for PgSession {
             .first()
             .map(|row| row.try_get_unchecked(0))
             .transpose()?)
+    }
+
+    async fn is_direct(&mut self) -> anyhow::Result<bool> {
+        has_set_at_login(self, SET_BY_SQLX).await
     }
 
     async fn end(mut self: Box<Self>, statements: &str) -> anyhow::Result<()> {
