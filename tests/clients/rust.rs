@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 use triumvir_testkit::Postgres;
 use triumvir_tests::packages::{
-    pass, tests_of, with_galera, with_mysql, with_mysql_options, with_postgres,
+    pass, tests_of, with_binary_log, with_galera, with_mysql, with_mysql_options, with_postgres,
 };
 use triumvir_tests::{Setup, System, path};
 
@@ -71,6 +71,22 @@ async fn local_steps_on_galera() -> anyhow::Result<()> {
             "mysql::a_local_step",
             "--skip=standby::",
         ],
+    )?)
+    .await
+}
+
+/// Proves: MariaDB with a binary log gets no `XA COMMIT … ONE PHASE`, and local steps stay all or nothing there.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_crate_with_a_binary_log() -> anyhow::Result<()> {
+    let chosen = [
+        "mysql::a_local_step",
+        "mysql::local_work",
+        "binary_log",
+        "--skip=standby::",
+    ];
+    with_binary_log(cargo(
+        "test",
+        &[&["--test=servers", "--"], &chosen[..]].concat(),
     )?)
     .await
 }

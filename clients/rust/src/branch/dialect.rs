@@ -16,6 +16,11 @@ pub(super) trait Dialect: Send + Sync {
         true
     }
 
+    /// Whether [`Self::commit`] survives a crash of the server.
+    fn can_commit(&self) -> bool {
+        true
+    }
+
     /// Sends the `last` statements, and commits without the cluster. Nothing can come in between.
     fn commit(&self, terms: &Terms, last: &str) -> String;
 

@@ -1,6 +1,6 @@
-//! The statements for local steps on Galera, which has no XA transactions.
+//! The statements for local steps without XA: on Galera, and in MariaDB with a binary log.
 //!
-//! Nothing there refuses a stray COMMIT. So the guard is a savepoint, which is gone once the transaction has ended. Autocommit is
+//! The server then obeys a stray COMMIT. So the guard is a savepoint, which is gone once the transaction has ended. Autocommit is
 //! off meanwhile, so that the statements after a deadlock do not commit by themselves.
 
 use triumvir_client::Part;
@@ -50,8 +50,8 @@ impl Dialect for Galera {
     }
 
     fn drops_guard(&self) -> &'static [u16] {
-        // A changed row under snapshot isolation, a lock timeout with `innodb_rollback_on_timeout`, and a deadlock or a
-        // conflict with another node.
-        &[1020, 1205, 1213]
+        // A changed row under snapshot isolation, a lock timeout with `innodb_rollback_on_timeout`, too many locks, and a
+        // deadlock or a conflict with another node.
+        &[1020, 1205, 1206, 1213]
     }
 }

@@ -117,29 +117,39 @@ impl LocalPool {
     }
 
     pub(crate) async fn begin(&self, terms: Terms) -> anyhow::Result<Branch> {
+        self.begin_as(terms, |dialect| dialect).await
+    }
+
+    /// `choose` gets the pool's dialect, and returns that of the branch.
+    async fn begin_as(
+        &self,
+        terms: Terms,
+        choose: fn(Arc<dyn Dialect>) -> Arc<dyn Dialect>,
+    ) -> anyhow::Result<Branch> {
         if let Some(outer) = self.outer.get() {
             return Branch::inside(outer.clone(), terms).await;
         }
         let known = lock(&self.dialect).clone();
-        let mut dialect = match known {
+        let mut dialect = choose(match known {
             Some(dialect) => dialect,
             None => self.ask_dialect().await?,
-        };
-        let session = match self.pool.session(&dialect.begin(&terms)).await {
-            // The server has changed, or the connection had an open transaction.
-            Err(error)
-                if Cause::of(&error, self.classify).is_some_and(|it| it.is_wrong_value()) =>
-            {
-                dialect = self.ask_dialect().await?;
-                self.pool.session(&dialect.begin(&terms)).await?
-            }
-            Err(error) if Cause::of(&error, self.classify) == Some(NO_XA) => {
-                dialect = Arc::new(Galera);
-                *lock(&self.dialect) = Some(dialect.clone());
+        });
+        let needs_other = |cause: Cause| cause.is_wrong_value() || cause == NO_XA;
+        let mut session = match self.pool.session(&dialect.begin(&terms)).await {
+            Err(error) if Cause::of(&error, self.classify).is_some_and(needs_other) => {
+                dialect = choose(match self.server {
+                    // The server has changed, or the connection had an open transaction.
+                    Server::Postgres => self.ask_dialect().await?,
+                    // The error has closed the connection, so the pool keeps this dialect, which is safe on any server.
+                    Server::MySql => lock(&self.dialect).insert(Arc::new(Galera)).clone(),
+                });
                 self.pool.session(&dialect.begin(&terms)).await?
             }
             session => session?,
         };
+        if !dialect.can_prepare() {
+            session.refuse_commits();
+        }
         Ok(Branch {
             terms,
             session: Some(session),
@@ -154,22 +164,23 @@ impl LocalPool {
     /// Begins a branch that may still have to be prepared.
     pub(crate) async fn begin_unchecked(&self, terms: Terms) -> Result<Branch, Error> {
         let name = terms.name.clone();
-        let begun = self.begin(terms).await;
-        let branch = begun.map_err(|error| match Cause::of(&error, self.classify) {
-            Some(cause) if cause.is_wrong_start() => Error::wrong_start(&name),
-            _ => Error::Work(error),
-        })?;
-        if !branch.dialect.can_prepare() {
-            branch.roll_back().await;
-            let text = "this server has no XA transactions, so only local steps work there";
-            return Err(Error::mistake(&name, text));
-        }
-        Ok(branch)
+        let begun = self.begin_as(terms, |dialect| match dialect.can_prepare() {
+            true => dialect,
+            false => Arc::new(MySql::default()),
+        });
+        let no_xa = "this server has no XA transactions, so only local steps work there";
+        begun
+            .await
+            .map_err(|error| match Cause::of(&error, self.classify) {
+                Some(cause) if cause.is_wrong_start() => Error::wrong_start(&name),
+                Some(cause) if cause == NO_XA => Error::mistake(&name, no_xa),
+                _ => Error::Work(error),
+            })
     }
 
     async fn ask_dialect(&self) -> anyhow::Result<Arc<dyn Dialect>> {
         let dialect: Arc<dyn Dialect> = match self.server {
-            Server::MySql => Arc::new(MySql::default()),
+            Server::MySql => Arc::new(MySql::without_binary_log()),
             Server::Postgres => {
                 let mut session = self.plain().await?;
                 let dialect = Postgres::ask(&mut *session).await?;

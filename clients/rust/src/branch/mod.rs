@@ -65,6 +65,11 @@ impl Branch {
             .expect("each end consumes the branch")
     }
 
+    /// False in MariaDB with a binary log, if the branch can be prepared.
+    pub(crate) fn can_commit(&self) -> bool {
+        self.dialect.can_commit()
+    }
+
     /// Gives the branch as many savepoints as its transaction has.
     pub(crate) async fn deepen(&mut self, depth: usize) -> Result<(), Error> {
         while self.savepoints < depth {

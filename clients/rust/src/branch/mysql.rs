@@ -15,15 +15,26 @@ pub(super) const LOCK_TIMEOUT: &str = "SET @triumvir_timeout = @@innodb_lock_wai
 pub(super) const RESTORE: &str =
     "SET innodb_lock_wait_timeout = CAST(@triumvir_timeout AS UNSIGNED)";
 
+/// With a binary log, a crash of MariaDB turns `XA COMMIT … ONE PHASE` back into prepared work. This fails on such a server.
+const NO_BINARY_LOG: &str = " /*M! , sql_warnings = IF(@@log_bin, 2, @@sql_warnings) */";
+
 /// The default is for branches that know no identity, and cannot be prepared with it.
 #[derive(Default)]
 pub(super) struct MySql {
     is_mariadb: bool,
-    /// A further assignment, which fails in another database.
+    /// A further assignment, which fails in another database, or on a server with a binary log.
     assertion: String,
 }
 
 impl MySql {
+    /// Like the default, for branches that may commit without the cluster.
+    pub(super) fn without_binary_log() -> Self {
+        Self {
+            is_mariadb: false,
+            assertion: NO_BINARY_LOG.to_owned(),
+        }
+    }
+
     pub(super) async fn ask(
         session: &mut dyn Session,
         identity: &Identity,
@@ -64,6 +75,10 @@ impl Dialect for MySql {
             last.push(format!("SET {MARIADB_ENDS_SILENCE}"));
         }
         (last.join("; "), Part::Prepared(Vec::new()))
+    }
+
+    fn can_commit(&self) -> bool {
+        self.assertion == NO_BINARY_LOG
     }
 
     fn commit(&self, terms: &Terms, last: &str) -> String {

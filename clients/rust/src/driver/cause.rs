@@ -36,15 +36,19 @@ impl Cause {
     /// Whether the same work may succeed later. Its attempt has taken the time `spent`.
     pub(crate) fn is_transient(&self, spent: Duration) -> bool {
         const STATES: [&str; 7] = ["08", "40", "53", "55P03", "57P01", "57P02", "57P03"];
+        // MariaDB and MySQL lack disk, memory, connections, locks or transactions, as in PostgreSQL's class 53.
+        const EXHAUSTED: [u16; 9] = [1021, 1037, 1041, 1114, 1135, 1203, 1206, 1226, 1637];
         match self {
             // A wrong number of parameters is a "protocol violation".
             Self::State(state) => state != "08P01" && STATES.iter().any(|it| state.starts_with(it)),
             // MariaDB has this number for NOWAIT, too. No lock timeout is shorter than a second.
             Self::Number(1205) => spent >= Duration::from_secs(1),
-            Self::Number(number) => matches!(
-                number,
-                1020 | 1040 | 1053 | 1213 | 1402 | 1613 | 1614 | 1927 | 4031
-            ),
+            Self::Number(number) => {
+                matches!(
+                    number,
+                    1020 | 1040 | 1053 | 1213 | 1402 | 1613 | 1614 | 1927 | 4031
+                ) || EXHAUSTED.contains(number)
+            }
             Self::NoWait => false,
             Self::Lost => true,
         }
@@ -92,6 +96,24 @@ impl Cause {
             Self::State(own) => own == state,
             Self::Number(own) => numbers.contains(own),
             Self::NoWait | Self::Lost => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Proves: the crate retries after the same errors of MariaDB and MySQL as the other packages.
+    #[test]
+    fn the_shared_errors_are_told_apart() {
+        let shared: serde_json::Value =
+            serde_json::from_str(include_str!("../../../statements.json")).unwrap();
+        for (list, is_transient) in [("transient", true), ("final", false)] {
+            for number in shared["errors"][list].as_array().unwrap() {
+                let cause = Cause::Number(serde_json::from_value(number.clone()).unwrap());
+                assert_eq!(cause.is_transient(Duration::ZERO), is_transient, "{number}");
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ mod outcome;
 mod role;
 mod statements;
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ pub(crate) struct Commits {
     /// Whoever has this lock tries the table for all.
     trying: tokio::sync::Mutex<()>,
     warned: Mutex<Option<Instant>>,
+    has_met_binary_log: AtomicBool,
     /// The number of markers since the last sweep.
     written: AtomicU32,
 }
@@ -51,6 +52,7 @@ impl Commits {
             state: Mutex::new(State::Untried),
             trying: tokio::sync::Mutex::default(),
             warned: Mutex::default(),
+            has_met_binary_log: false.into(),
             written: SWEEP_AFTER.into(),
         }
     }

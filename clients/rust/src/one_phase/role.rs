@@ -1,5 +1,7 @@
 //! Asks a branch whether it has written. This crate does not see the work's statements.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::Commits;
 use crate::Error;
 use crate::branch::Branch;
@@ -20,9 +22,16 @@ impl Commits {
         let (Some(has_only_read), Some(has_standby), Some(may_insert)) =
             (&sql.has_only_read, &sql.has_standby, &sql.may_insert)
         else {
+            let can_commit = branch.can_commit();
+            if !can_commit && !self.has_met_binary_log.swap(true, Relaxed) {
+                tracing::warn!(
+                    database = &*self.markers.database,
+                    "transactions go through the cluster, because this MariaDB has a binary log"
+                );
+            }
             return Ok(Role {
                 is_writer: true,
-                can_commit: true,
+                can_commit,
             });
         };
         let may_insert = match self.ready() {

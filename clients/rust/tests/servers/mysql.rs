@@ -1,4 +1,4 @@
-//! What only MariaDB and MySQL have. The tests of local steps also run on Galera.
+//! What only MariaDB and MySQL have. The tests of local steps also run on Galera, and with a binary log.
 
 use anyhow::Result;
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool};
@@ -26,11 +26,13 @@ async fn a_savepoint_does_not_absorb_the_unread_error_of_an_earlier_statement() 
     Ok(())
 }
 
+/// Proves: the crate or the server refuses a statement that would end the transaction. Without XA, one that is hidden from the
+/// crate makes the saga stuck.
 #[tokio::test]
 async fn a_local_step_that_ends_its_transaction_gets_no_marker() -> Result<()> {
     let (server, shop) = Shop::<MySqlPool>::for_local_steps().await?;
-    let galera = "show variables where variable_name = 'wsrep_on' and value = 'ON'";
-    let is_galera = shop.auditors[1].fetch_optional(galera).await?.is_some();
+    let no_xa = "select 1 from dual where 0 /*M! or @@wsrep_on or @@log_bin */";
+    let lacks_xa = shop.auditors[1].fetch_optional(no_xa).await?.is_some();
     let saga = shop
         .triumvir
         .saga::<String>(&shop.table)
@@ -41,21 +43,24 @@ async fn a_local_step_that_ends_its_transaction_gets_no_marker() -> Result<()> {
             Ok(())
         })
         .with(|step| step.attempts(1));
-    run(
-        &server,
-        &saga,
-        &["ROLLBACK", "COMMIT", "BEGIN", "COMMIT; select nothing"],
-    )
-    .await?;
-    for key in ["0", "1", "2", "3"] {
-        let saga = shop.saga(key).await?;
+    let check = format!("check table {}", shop.table);
+    let seen = ["ROLLBACK", "COMMIT", "BEGIN", "select 1; COMMIT", &check];
+    let hidden = [
+        "execute immediate 'rollback'",
+        "execute immediate 'commit'",
+        "execute immediate 'commit'; select nothing",
+    ];
+    let inputs = [&seen[..], &hidden].concat();
+    run(&server, &saga, &inputs).await?;
+    for (key, input) in inputs.iter().enumerate() {
+        let saga = shop.saga(&key.to_string()).await?;
         assert_eq!(
             saga.stuck.contains("has sent COMMIT"),
-            is_galera,
+            lacks_xa && hidden.contains(input),
             "{saga:?}"
         );
     }
-    assert_eq!(shop.counters().await?, [0, if is_galera { 3 } else { 0 }]);
+    assert_eq!(shop.counters().await?, [0, if lacks_xa { 2 } else { 0 }]);
     assert_eq!(count_markers(&shop, "not refused").await?, 0);
     Ok(())
 }

@@ -33,7 +33,8 @@ async fn fails_while_the_server_waits<L: Library>(
         let before = offline
             .triumvir
             .transact(async |tx| offline.take(&tx).await);
-        before.await?;
+        // MariaDB's binary log rules out a commit in one phase even now.
+        ensure!(before.await.is_ok() != is_mysql());
         saga.start("before", &()).await?;
         server.advance(Duration::ZERO).await?;
         for [on, _] in pairs {
@@ -62,21 +63,13 @@ async fn fails_while_the_server_waits<L: Library>(
             meanwhile(&admin).await?;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        // In PostgreSQL, the transaction has needed the cluster, which is down.
-        match ended {
-            Err(Error::Unknown { txn, .. }) if is_mysql() => {
-                ensure!(offline.triumvir.settle(&offline.stock, txn).await?);
-            }
-            ended => ensure!(
-                matches!(ended, Err(Error::Unavailable(_))) && !is_mysql(),
-                "{ended:?}"
-            ),
-        }
+        // The transaction has needed the cluster, which is down.
+        ensure!(matches!(ended, Err(Error::Unavailable(_))), "{ended:?}");
         Ok(())
     });
     tokio::time::timeout(Duration::from_secs(120), test).await??;
     assert_eq!(shop.counters().await?, [0, 2]);
-    assert_eq!(offline.counters().await?, [0, 1 + i32::from(is_mysql())]);
+    assert_eq!(offline.counters().await?, [0, i32::from(!is_mysql())]);
     Ok(())
 }
 

@@ -1,6 +1,8 @@
 //! What the drivers for sqlx share.
 
 #[cfg(feature = "sqlx-mysql")]
+mod ending;
+#[cfg(feature = "sqlx-mysql")]
 pub(super) mod mysql;
 #[cfg(feature = "sqlx-postgres")]
 mod postgres;

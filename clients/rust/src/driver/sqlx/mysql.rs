@@ -7,14 +7,21 @@ use std::ops::{Deref, DerefMut};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{TryFutureExt as _, TryStreamExt as _};
-use sqlx::mysql::{MySqlDatabaseError, MySqlQueryResult, MySqlRow, MySqlStatement, MySqlTypeInfo};
+use sqlx::error::BoxDynError;
+use sqlx::mysql::{
+    MySqlArguments, MySqlDatabaseError, MySqlQueryResult, MySqlRow, MySqlStatement, MySqlTypeInfo,
+};
 use sqlx::{
     AssertSqlSafe, Describe, Either, Execute, Executor, MySql, MySqlConnection, MySqlPool,
     Row as _, SqlStr,
 };
 
 use super::Begun;
+use super::ending::ends_transaction;
 use crate::driver::{Cause, Driver, Server, Session, async_trait};
+
+const ENDING: &str =
+    "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a local step. Remove it";
 
 pub struct MySqlSession(MySqlWatched);
 
@@ -25,12 +32,52 @@ pub struct MySqlSession(MySqlWatched);
 pub struct MySqlWatched {
     begun: Begun<MySql>,
     failure: Option<String>,
+    refuses_commits: bool,
+}
+
+/// A query whose text was read. sqlx shows the text only by consuming the query.
+struct Read {
+    sql: SqlStr,
+    /// sqlx reports an error here in place of sending the query.
+    arguments: Result<Option<MySqlArguments>, BoxDynError>,
+    is_persistent: bool,
+}
+
+impl Execute<'_, MySql> for Read {
+    fn sql(self) -> SqlStr {
+        self.sql
+    }
+
+    fn statement(&self) -> Option<&MySqlStatement> {
+        None
+    }
+
+    fn take_arguments(&mut self) -> Result<Option<MySqlArguments>, BoxDynError> {
+        std::mem::replace(&mut self.arguments, Ok(None))
+    }
+
+    fn persistent(&self) -> bool {
+        self.is_persistent
+    }
 }
 
 impl MySqlWatched {
     /// The plain connection, for a function that takes nothing else. That function must return each error.
     pub fn unwatched(&mut self) -> &mut MySqlConnection {
         self.begun.connection()
+    }
+
+    fn read<'q>(&self, mut query: impl Execute<'q, MySql>) -> Read {
+        let (mut arguments, is_persistent) = (query.take_arguments(), query.persistent());
+        let sql = query.sql();
+        if self.refuses_commits && ends_transaction(sql.as_str()) {
+            arguments = Err(ENDING.into());
+        }
+        Read {
+            sql,
+            arguments,
+            is_persistent,
+        }
     }
 
     fn watched(&mut self) -> (&mut MySqlConnection, impl FnMut(&sqlx::Error) + Send) {
@@ -52,7 +99,7 @@ impl<'c> Executor<'c> for &'c mut MySqlWatched {
         'c: 'e,
         E: Execute<'q, MySql> + 'q,
     {
-        let (connection, note) = self.watched();
+        let (query, (connection, note)) = (self.read(query), self.watched());
         Box::pin(connection.fetch_many(query).inspect_err(note))
     }
 
@@ -64,7 +111,7 @@ impl<'c> Executor<'c> for &'c mut MySqlWatched {
         'c: 'e,
         E: Execute<'q, MySql> + 'q,
     {
-        let (connection, note) = self.watched();
+        let (query, (connection, note)) = (self.read(query), self.watched());
         Box::pin(connection.fetch_optional(query).inspect_err(note))
     }
 
@@ -105,6 +152,7 @@ impl Driver for MySqlPool {
         Ok(MySqlSession(MySqlWatched {
             begun,
             failure: None,
+            refuses_commits: false,
         }))
     }
 
@@ -145,6 +193,10 @@ impl Session for MySqlSession {
 
     fn take_failure(&mut self) -> Option<String> {
         self.0.failure.take()
+    }
+
+    fn refuse_commits(&mut self) {
+        self.0.refuses_commits = true;
     }
 }
 

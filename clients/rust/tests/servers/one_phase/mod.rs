@@ -99,3 +99,26 @@ impl<L: Library> Shop<L> {
         Ok(())
     }
 }
+
+/// Proves: such a server prepares the work, because its crash would take back a commit in one phase.
+#[tokio::test]
+async fn mysql_with_a_binary_log_goes_through_the_cluster() -> Result<()> {
+    let shop = Shop::<sqlx::MySqlPool>::online().await?;
+    let has_log = ask(
+        &shop.auditors[1],
+        "select 'yes' from dual where 0 /*M! or @@log_bin */",
+    )
+    .await?;
+    for _ in 0..2 {
+        let tx = shop
+            .triumvir
+            .transact(async |tx| shop.take(&tx).await.map(|()| tx))
+            .await?;
+        match has_log {
+            Some(_) => shop.check_cluster(tx).await?,
+            None => shop.check_one_phase(tx).await?,
+        }
+    }
+    assert_eq!(shop.counters().await?, [0, 2]);
+    Ok(())
+}
