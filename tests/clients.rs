@@ -1,5 +1,6 @@
 //! Tests the client packages, mostly against real clusters. `clients/java` has most of its tests itself.
 
+mod crashes;
 mod defaults;
 mod failover;
 mod grpc_examples;

@@ -7,8 +7,8 @@
 //! told. The last two write only to `orders`, and the last uses a client that commits in one phase.
 
 mod audit;
-mod scenario;
-mod servers;
+pub(super) mod scenario;
+pub(super) mod servers;
 
 use std::path::PathBuf;
 
@@ -23,9 +23,9 @@ use super::defaults::{JAVA_MAIN, build_java};
 use super::languages::build_go;
 
 /// A kind of saga, and the command line of its program.
-type Program = (&'static str, Vec<PathBuf>);
+pub(super) type Program = (&'static str, Vec<PathBuf>);
 
-async fn programs(directory: &TempDir) -> anyhow::Result<Vec<Program>> {
+pub(super) async fn programs(directory: &TempDir) -> anyhow::Result<Vec<Program>> {
     let python = python("tests/clients/failover/app.py")?;
     let go = vec![build_go("../../failover/app.go", directory).await?];
     let node = vec!["node".into(), path("tests/clients/failover/app.mjs")];
@@ -83,7 +83,7 @@ async fn mariadb() -> anyhow::Result<()> {
     } else {
         &in_mariadb
     } {
-        let ran = scenario::run(Pair::mariadb(point).await?, journal, waits, &programs).await;
+        let ran = scenario::run(Pair::mariadb(Some(point)).await?, journal, waits, &programs).await;
         ran.with_context(|| format!("{case:?}"))?;
     }
     Ok(())

@@ -83,9 +83,14 @@ impl Drop for DatabaseServer {
 impl DatabaseServer {
     /// An empty folder and a port. `name` is the server's usual user, and part of the folder's name.
     pub(crate) fn new(name: &str) -> Result<Self, DatabaseServerError> {
+        Self::new_in(&std::env::temp_dir(), name)
+    }
+
+    /// The same below the directory `parent`.
+    pub(crate) fn new_in(parent: &Path, name: &str) -> Result<Self, DatabaseServerError> {
         let folder = tempfile::Builder::new()
             .prefix(&format!("triumvir-{name}-"))
-            .tempdir()?;
+            .tempdir_in(parent)?;
         let user = if geteuid().is_root() {
             let known = |name| User::from_name(name).ok().flatten();
             let user = known(name).or_else(|| known("nobody"));

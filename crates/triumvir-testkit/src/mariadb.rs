@@ -29,8 +29,23 @@ impl Mariadb {
     ///
     /// See [`DatabaseServerError`].
     pub async fn start(settings: &[&str]) -> Result<Self, DatabaseServerError> {
+        Self::start_in(&std::env::temp_dir(), settings).await
+    }
+
+    /// The same for a test of what a crash loses. In `/dev/shm`, MariaDB maps its redo log into shared memory, so a
+    /// killed server keeps even what it has not flushed.
+    ///
+    /// # Errors
+    ///
+    /// See [`DatabaseServerError`].
+    #[doc(hidden)]
+    pub async fn start_on_disk(settings: &[&str]) -> Result<Self, DatabaseServerError> {
+        Self::start_in(Path::new("/var/tmp"), settings).await
+    }
+
+    async fn start_in(parent: &Path, settings: &[&str]) -> Result<Self, DatabaseServerError> {
         let mut server = Self {
-            server: DatabaseServer::new("mysql")?,
+            server: DatabaseServer::new_in(parent, "mysql")?,
             settings: settings.iter().map(ToString::to_string).collect(),
             client: program(either("mariadb", "mysql"))?,
         };

@@ -1,10 +1,10 @@
-//! Compares the promoted server with what the programs, the sagas and the broker were told.
+//! Compares the primary with what the programs, the sagas and the broker were told.
 
 use anyhow::ensure;
 use triumvir_client::{Code, SagaState};
 use triumvir_tests::wait;
 
-use super::scenario::{Scenario, TIMES};
+use super::scenario::Scenario;
 use crate::brokers::nats::Shop;
 
 fn count(all: &[String], name: &str) -> usize {
@@ -12,7 +12,8 @@ fn count(all: &[String], name: &str) -> usize {
 }
 
 impl Scenario {
-    pub(super) async fn audit(&self) -> anyhow::Result<()> {
+    /// `outbox` has the names of the transactions with rows of the outbox, and whether each is committed.
+    pub(crate) async fn audit(&self, outbox: &[(&str, bool)]) -> anyhow::Result<()> {
         self.wait_none(match self.pair.is_postgres() {
             true => "select gid from pg_prepared_xacts",
             false => "xa recover",
@@ -20,7 +21,7 @@ impl Scenario {
         .await?;
         let orders = self.pair.sql("orders", "select name from effects").await?;
         let stock = self.pair.sql("stock", "select name from effects").await?;
-        let mut wrong = self.audit_outbox(&orders).await?;
+        let mut wrong = self.audit_outbox(&orders, outbox).await?;
         for (name, told) in &self.told {
             let is_single = name.contains("single") || name.contains("one-phase");
             let whole = [1, usize::from(!is_single)];
@@ -55,7 +56,11 @@ impl Scenario {
         Ok(())
     }
 
-    async fn audit_outbox(&self, orders: &[String]) -> anyhow::Result<Vec<String>> {
+    async fn audit_outbox(
+        &self,
+        orders: &[String],
+        outbox: &[(&str, bool)],
+    ) -> anyhow::Result<Vec<String>> {
         let (mut wrong, Some(broker)) = (Vec::new(), &self.broker) else {
             return Ok(Vec::new());
         };
@@ -63,7 +68,7 @@ impl Scenario {
         self.system.wait_none_listed("events").await?;
         let stored = Shop::stored(&broker.url()).await?.into_iter();
         let stored: Vec<_> = stored.map(|(_, data)| data).collect();
-        for time in TIMES {
+        for &(time, is_committed) in outbox {
             let mut found = vec![count(orders, time), count(&stored, time)];
             for kind in ["started", "signalled"] {
                 found.push(
@@ -79,7 +84,7 @@ impl Scenario {
                     },
                 );
             }
-            let is_right = found == [usize::from(time != "cut"); 4];
+            let is_right = found == [usize::from(is_committed); 4];
             wrong.extend(
                 (!is_right)
                     .then(|| format!("{time}: the row, message, start and signal are {found:?}")),
@@ -88,7 +93,7 @@ impl Scenario {
         Ok(wrong)
     }
 
-    async fn wait_none(&self, query: &str) -> anyhow::Result<()> {
+    pub(crate) async fn wait_none(&self, query: &str) -> anyhow::Result<()> {
         wait(&format!("no rows of `{query}`"), async || {
             let found = self.pair.sql("orders", query).await?;
             Ok(found.is_empty().then_some(()).ok_or(found))

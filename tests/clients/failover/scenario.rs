@@ -18,23 +18,23 @@ use crate::brokers::outbox::rig::{insert, message};
 use crate::clients::defaults::application::Application;
 
 /// Names begin with the time at which their work was asked for.
-pub(super) const TIMES: [&str; 3] = ["before", "cut", "after"];
+const TIMES: [&str; 3] = ["before", "cut", "after"];
 
 /// Where the adapters keep their journals. Those with a data directory relay no outbox.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Journal {
+pub(crate) enum Journal {
     InDatabase,
     InDirectory,
 }
 
-pub(super) struct Scenario {
+pub(crate) struct Scenario {
     applications: BTreeMap<&'static str, Application>,
-    pub(super) system: System,
-    pub(super) pair: Pair,
+    pub(crate) system: System,
+    pub(crate) pair: Pair,
     pub(super) broker: Option<Broker>,
     /// What the programs were told last, by name.
     pub(super) told: BTreeMap<String, String>,
-    pub(super) sagas: Vec<String>,
+    pub(crate) sagas: Vec<String>,
 }
 
 pub(super) async fn run(
@@ -84,10 +84,11 @@ pub(super) async fn run(
             }
         }
     }
-    scenario.audit().await
+    let outbox = [(before, true), (cut, false), (after, true)];
+    scenario.audit(&outbox).await
 }
 
-fn verbs(kind: &str) -> &'static [&'static str] {
+pub(crate) fn verbs(kind: &str) -> &'static [&'static str] {
     match kind {
         "java" => &["transaction", "single"],
         _ => &["transaction", "single", "one-phase", "once"],
@@ -95,7 +96,11 @@ fn verbs(kind: &str) -> &'static [&'static str] {
 }
 
 impl Scenario {
-    async fn start(pair: Pair, journal: Journal, programs: &[Program]) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        pair: Pair,
+        journal: Journal,
+        programs: &[Program],
+    ) -> anyhow::Result<Self> {
         let server = if pair.is_postgres() {
             "postgres"
         } else {
@@ -127,12 +132,15 @@ impl Scenario {
         let mut system = System::of(setup.cluster()?)?;
         system.cluster.issue(Role::Client, "orders-outbox")?;
         system.restart_missing().await?;
+        let replicas = system.cluster.replicas();
+        let replicas: Vec<_> = replicas.map(|slot| slot.address().to_string()).collect();
         let mut applications = BTreeMap::new();
         for (kind, line) in programs {
             let mut command = Command::new(&line[0]);
             command
                 .args(&line[1..])
                 .arg(kind)
+                .env("GRPC_REPLICAS", replicas.join(","))
                 .env("DATABASE", server)
                 .env("DATABASE_PORT", pair.address.port().to_string())
                 .env("CREDENTIALS", system.cluster.issue(Role::Client, kind)?)
@@ -169,12 +177,13 @@ impl Scenario {
         Ok(())
     }
 
-    async fn insist(
+    /// Returns the name with which the work has committed.
+    pub(crate) async fn insist(
         &mut self,
         kind: &str,
         verb: &str,
         name: impl Fn(usize) -> String,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<String> {
         // A pool may hand out each of its broken connections once.
         let (this, tries) = (Mutex::new(self), Cell::new(0));
         wait(&format!("a {verb} of {kind} to commit"), async || {
@@ -184,7 +193,7 @@ impl Scenario {
             let told = this.told[&name].clone();
             Ok(["committed", "already"]
                 .contains(&&*told)
-                .then_some(())
+                .then_some(name)
                 .ok_or(told))
         })
         .await
@@ -222,7 +231,7 @@ impl Scenario {
     }
 
     /// Commits the effect `time` with a message, a start and a signal.
-    fn write_outbox(
+    pub(crate) fn write_outbox(
         &self,
         time: &str,
     ) -> impl Future<Output = anyhow::Result<Vec<String>>> + use<> {

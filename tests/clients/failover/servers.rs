@@ -1,4 +1,4 @@
-//! A primary with a synchronous standby, behind an address that moves.
+//! A primary with a standby, behind an address that moves.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Error};
 use tokio::sync::{Mutex, watch};
 use triumvir_testkit::{Mariadb, Relay, is_mysql};
-use triumvir_tests::{DEADLINE, Shop, wait};
+use triumvir_tests::{DEADLINE, PARTICIPANTS, Shop, wait};
 
 use crate::brokers::outbox::rig::{Server, Session};
 use crate::databases::mariadb::failover::moving_address;
@@ -26,7 +26,7 @@ pub(super) enum Waits {
     ShutDown,
 }
 
-pub(super) struct Pair {
+pub(crate) struct Pair {
     pub(super) address: SocketAddr,
     target: watch::Sender<SocketAddr>,
     primary: Server,
@@ -37,7 +37,7 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    pub(super) async fn postgres() -> anyhow::Result<Self> {
+    pub(crate) async fn postgres() -> anyhow::Result<Self> {
         let primary = Shop::server(&[("max_connections", "300")]).await?;
         let standby = primary.standby().await?;
         let link = Relay::start(primary.address(), Duration::ZERO)?;
@@ -45,7 +45,8 @@ impl Pair {
         let source = format!(
             "alter system set primary_conninfo = 'host=127.0.0.1 port={port} user=postgres application_name=behind'"
         );
-        standby.psql("postgres", &[&source, reload]).await?;
+        let retry = "alter system set wal_retrieve_retry_interval = 100";
+        standby.psql("postgres", &[&source, retry, reload]).await?;
         let names = "alter system set synchronous_standby_names = 'behind'";
         primary.psql("postgres", &[names, reload]).await?;
         wait("a synchronous standby", async || {
@@ -57,8 +58,8 @@ impl Pair {
         Self::of([primary, standby].map(Server::Postgres), link).await
     }
 
-    /// With the settings of docs/run/mariadb.md, and this wait point.
-    pub(super) async fn mariadb(point: &str) -> anyhow::Result<Self> {
+    /// With the settings of docs/run/mariadb.md, and this wait point. Without one, the replica is asynchronous.
+    pub(crate) async fn mariadb(point: Option<&str>) -> anyhow::Result<Self> {
         let all = [
             "--log-bin",
             "--log-slave-updates",
@@ -69,31 +70,41 @@ impl Pair {
             "--loose-enforce-gtid-consistency",
             "--loose-replica-parallel-workers=0",
         ];
-        let start = async |id| Mariadb::start(&[&all[..], &[id]].concat()).await;
-        let (primary, standby) = tokio::try_join!(start("--server-id=1"), start("--server-id=2"))?;
+        // As options, the settings of the primary outlast a crash. MySQL knows them once its plugin is installed.
+        let role = if is_mysql() { "source" } else { "master" };
+        let waits = point.into_iter().flat_map(|point| {
+            [
+                "enabled=1",
+                "timeout=86400000",
+                &format!("wait-point={point}"),
+            ]
+            .map(|setting| format!("--loose-rpl-semi-sync-{role}-{setting}"))
+        });
+        let waits: Vec<_> = waits.collect();
+        let mut first = [&all[..], &["--server-id=1"]].concat();
+        first.extend(waits.iter().map(String::as_str));
+        let second = [&all[..], &["--server-id=2"]].concat();
+        let (primary, standby) =
+            tokio::try_join!(Mariadb::start_on_disk(&first), Mariadb::start(&second))?;
         let link = Relay::start(primary.address(), Duration::ZERO)?;
         let port = link.address().port();
-        let waits = format!(
-            "set global rpl_semi_sync_master_timeout = 86400000, global rpl_semi_sync_master_wait_point = {point}, \
-             global rpl_semi_sync_master_enabled = 1"
-        );
         let source =
             format!("master_host = '127.0.0.1', master_port = {port}, master_user = 'root'");
-        let [waits, source] = match is_mysql() {
-            true => [
-                format!("install plugin rpl_semi_sync_source soname 'semisync_source.so'; reset binary logs and gtids; {waits}"),
+        let (reset, source) = match is_mysql() {
+            true => (
+                "install plugin rpl_semi_sync_source soname 'semisync_source.so'; reset binary logs and gtids",
                 format!(
                     "install plugin rpl_semi_sync_replica soname 'semisync_replica.so'; reset binary logs and gtids; \
                      set global rpl_semi_sync_replica_enabled = 1; change replication source to {source}, source_auto_position = 1"
-                ),
-            ]
-            .map(|text| text.replace("master", "source")),
-            false => [
-                format!("reset master; {waits}"),
+                )
+                .replace("master", "source"),
+            ),
+            false => (
+                "reset master",
                 format!("reset master; set global rpl_semi_sync_slave_enabled = 1; change master to {source}, master_use_gtid = slave_pos"),
-            ],
+            ),
         };
-        primary.sql(&waits).await?;
+        primary.sql(reset).await?;
         standby.sql(&format!("{source}; start replica")).await?;
         let databases = "create user app; create database orders; create database stock; \
             grant all on orders.* to app; grant all on stock.* to app; grant reload /*!80000 , xa_recover_admin */ on *.* to app";
@@ -114,7 +125,7 @@ impl Pair {
         })
     }
 
-    pub(super) fn is_postgres(&self) -> bool {
+    pub(crate) fn is_postgres(&self) -> bool {
         matches!(self.primary, Server::Postgres(_))
     }
 
@@ -180,6 +191,49 @@ impl Pair {
             let _ = session.run(&format!("{kill} {id}{also}")).await;
         }
         Ok(all.len())
+    }
+
+    /// Kills the primary, and starts it again.
+    pub(crate) async fn crash(&mut self) -> anyhow::Result<()> {
+        match &mut self.primary {
+            Server::Postgres(server) => {
+                server.kill().await?;
+                server.restart().await?;
+            }
+            Server::Mysql(server) => {
+                server.kill().await?;
+                server.restart().await?;
+            }
+        }
+        if let Some((Server::Mysql(replica), _)) = &self.standby {
+            // It would connect again only after a minute. An applier that has failed stays stopped.
+            let reconnect = "stop replica io_thread; start replica io_thread";
+            replica.sql(reconnect).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes a row, and waits until the standby has the same effects as the primary.
+    pub(crate) async fn wait_replicated(&self) -> anyhow::Result<()> {
+        let (standby, _) = self.standby.as_ref().context("no standby")?;
+        let effects = async |server: &Server, database: &str| {
+            let all = "select name from effects order by name";
+            match server {
+                Server::Postgres(server) => server.psql(database, &[all]).await,
+                Server::Mysql(server) => server.sql(&format!("use {database}; {all}")).await,
+            }
+        };
+        self.sql("orders", "insert into effects values ('replicated')")
+            .await?;
+        for database in PARTICIPANTS {
+            let wanted = effects(&self.primary, database).await?;
+            wait("the standby to have all effects", async || {
+                let found = effects(standby, database).await?;
+                Ok((found == wanted).then_some(()).ok_or(found))
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     /// Ends the primary, and promotes the standby when it has applied what it has received.
