@@ -47,7 +47,8 @@ async fn carried_votes() -> anyhow::Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let mut programs = programs(&directory).await?;
-    programs.retain(|(kind, _)| !["java", "pgx"].contains(kind));
+    // Java carries no votes, and neither does the `Driver` of the program for asyncio.
+    programs.retain(|(kind, _)| !["java", "asyncio", "pgx"].contains(kind));
     let pair = Pair::mariadb(None).await?;
     let mut scenario = Scenario::start(pair, Journal::InDatabase, &programs).await?;
     for (kind, _) in programs {

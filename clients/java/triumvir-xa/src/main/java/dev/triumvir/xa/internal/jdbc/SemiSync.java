@@ -149,9 +149,14 @@ final class SemiSync {
         };
     }
 
-    /** It is empty in MySQL, where no wait ends without an acknowledgement while the status stays ON. */
+    /**
+     * It is empty in MySQL, where no wait ends without an acknowledgement while the status stays ON. MySQL would also
+     * refuse the query after XA END.
+     */
     private static Map<String, String> lastWrite(Connection connection) throws SQLException {
-        return ServerSettings.read(connection, "show session variables like 'last_gtid'");
+        return MariaDbInfo.isMariaDb(connection)
+                ? ServerSettings.read(connection, "show session variables like 'last_gtid'")
+                : Map.of();
     }
 
     /** Commits each statement on a connection in autocommit mode, and returns whether the replica has them. */
