@@ -91,10 +91,6 @@ pub trait Session: Any + Send {
     /// For MariaDB: this transaction has no XA, so the server would obey a COMMIT or a change of the schema. A driver that
     /// sees the work's statements should refuse those from now on.
     fn refuse_commits(&mut self) {}
-
-    /// For MariaDB: this transaction has no XA, so the server would obey a COMMIT or a change of the schema. A driver that
-    /// sees the work's statements should refuse those from now on.
-    fn refuse_commits(&mut self) {}
 }
 
 /// Whether `setting` was in the message that has begun the session in PostgreSQL.
