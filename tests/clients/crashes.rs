@@ -42,9 +42,6 @@ async fn mariadb() -> anyhow::Result<()> {
 /// Proves the same for carried votes, which need MariaDB with an asynchronous replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn carried_votes() -> anyhow::Result<()> {
-    if is_mysql() {
-        return Ok(());
-    }
     let directory = tempfile::tempdir()?;
     let mut programs = programs(&directory).await?;
     // Java carries no votes, and neither does the `Driver` of the program for asyncio.
