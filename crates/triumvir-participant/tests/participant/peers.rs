@@ -56,6 +56,7 @@ impl Pair {
 async fn a_fence_round_aborts_if_no_participant_has_pre_committed() {
     let Pair {
         fake,
+        folders: _kept,
         participants: [orders, stock],
         ..
     } = Pair::prepared(impatient).await;
@@ -72,10 +73,10 @@ async fn a_fence_round_aborts_if_no_participant_has_pre_committed() {
 async fn a_pre_committed_participant_commits_and_tells_the_other() {
     let Pair {
         fake,
+        folders: _kept,
         participants: [orders, stock],
         ids,
         job,
-        ..
     } = Pair::prepared(|name, data, replica| {
         // No fence round must come before the pre-commit.
         let mut impatient = impatient(name, data, replica);
