@@ -87,7 +87,8 @@ services:
     image: prom/prometheus:v2.53.0
     restart: unless-stopped
     volumes:
-      - ./prometheus:/etc/prometheus:ro
+      - ./prometheus/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ./helm/triumvir/files/alerts.yml:/etc/prometheus/alerts.yml:ro
       - prometheus:/prometheus
     ports: ["127.0.0.1:9090:9090"]
   grafana:
@@ -98,7 +99,7 @@ services:
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/triumvir.json
     volumes:
       - ./grafana/provisioning:/etc/grafana/provisioning:ro
-      - ./grafana/dashboards:/etc/grafana/dashboards:ro
+      - ./helm/triumvir/files/dashboard.json:/etc/grafana/dashboards/triumvir.json:ro
     ports: ["127.0.0.1:3000:3000"]
 
 volumes:

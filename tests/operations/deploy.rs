@@ -92,34 +92,6 @@ fn every_alert_has_a_section_and_a_test() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: the manifests in deploy/kubernetes render, and each object has only fields that Kubernetes knows, with
-/// values of the right type. A long test applies them to an API server.
-#[test]
-fn kubernetes_manifests_fit_their_schemas() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let rendered = folder.path().join("rendered.yaml");
-    let mut kubectl = Command::new("kubectl");
-    let output = kubectl
-        .arg("kustomize")
-        .arg(path("deploy/kubernetes"))
-        .output();
-    let output =
-        output.context("cannot start kubectl (Debian: apt-get install kubernetes-client)")?;
-    ensure!(output.status.success(), "{kubectl:?}: {output:?}");
-    let text = String::from_utf8(output.stdout)?;
-    // `kubectl apply` must not change the number of replicas: see docs/run/containers.md.
-    ensure!(text.contains("\n  replicas: 3\n"), "{text}");
-    std::fs::write(&rendered, text)?;
-    // `cargo xtask test NAME` installs it.
-    let mut validate = Command::new(path("target/python/bin/kubernetes-validate"));
-    validate.arg("--strict").arg(rendered);
-    let output = validate
-        .arg(path("deploy/kubernetes/restore.yaml"))
-        .output()?;
-    ensure!(output.status.success(), "{validate:?}: {output:?}");
-    Ok(())
-}
-
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
 }
@@ -372,7 +344,7 @@ async fn sampled_commits_are_traced() -> anyhow::Result<()> {
         .arg(&line[1])
         .env("PYTHONPATH", path("clients/python/client/src"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
-        .env("REPLICAS", replicas.join(","));
+        .env("TRIUMVIR_REPLICAS", replicas.join(","));
     let output = program.output()?;
     ensure!(output.status.success(), "{output:?}");
     let printed = String::from_utf8(output.stdout)?;

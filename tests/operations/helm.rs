@@ -26,11 +26,10 @@ const REFUSED: &[(&str, &str)] = &[
     ("restore.from=backup,replicas.a.id=4", "replicas.b.id: after a restore"),
     ("replicas.d.id=4", "give a zone to all replicas or to none"),
     ("storage.size=10", "size"),
-    ("databases.orders.port=7701", "maximum"),
+    ("databases.orders.port=7601", "Remove this value"),
     ("databases.orders.url=postgres://db/orders", "url"),
-    ("databases.orders.settings.port=1", "the chart sets this key"),
-    ("databases.Big.port=7602,databases.Big.urlSecret.name=a,databases.Big.urlSecret.key=b", "Big"),
-    ("databases.b.port=7601,databases.b.urlSecret.name=a,databases.b.urlSecret.key=b", "the same port 7601"),
+    ("databases.orders.settings.url_file=a", "the chart sets this key"),
+    ("databases.Big.urlSecret.name=a,databases.Big.urlSecret.key=b", "Big"),
     ("participants.orders.kind=kv", "in both databases and participants"),
     ("participants.my-cache.kind=kv", "would share the secret"),
     ("participants.events.kind=pigeon", "kind"),
@@ -102,16 +101,21 @@ fn the_chart_is_clean_and_complete() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proves: the chart's copies of the alerts and the dashboard are up to date.
+/// Proves: each object of the chart has only fields that Kubernetes knows, with values of the right type.
 #[test]
-fn the_chart_has_the_current_alerts_and_dashboard() -> anyhow::Result<()> {
-    for (source, copy) in [
-        ("deploy/prometheus/alerts.yml", "alerts.yml"),
-        ("deploy/grafana/dashboards/triumvir.json", "dashboard.json"),
-    ] {
-        let copy = format!("{CHART}/files/{copy}");
-        let is_same = std::fs::read(path(source))? == std::fs::read(path(&copy))?;
-        ensure!(is_same, "run `cp {source} {copy}`");
+fn the_objects_fit_their_schemas() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let rendered = directory.path().join("rendered.yaml");
+    // The objects of cert-manager have no schema here. The long tests check them against their definitions.
+    let usual = [HOSTED, "--set=tls.certManager.enabled=false"];
+    let usual = [&usual[..], &["--set-json=tls.certManager.operators=[]"]].concat();
+    let restore = "--set=restore.from=backup,replicas.a.id=11,replicas.b.id=12,replicas.c.id=13";
+    for values in [&usual[..], &[IMAGE, restore]] {
+        std::fs::write(&rendered, render("shop", values)?)?;
+        // `cargo xtask test NAME` installs it.
+        let mut validate = Command::new(path("target/python/bin/kubernetes-validate"));
+        let output = validate.arg("--strict").arg(&rendered).output()?;
+        ensure!(output.status.success(), "{validate:?}: {output:?}");
     }
     Ok(())
 }

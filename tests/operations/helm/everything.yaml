@@ -12,7 +12,6 @@ env: [{ name: TRIUMVIR_WORKER_THREADS, value: "2" }]
 databases:
   orders:
     urlSecret: { name: databases, key: orders }
-    port: 7601
     outbox: [events]
     settings: { allow_sql: true, connections: 4 }
 participants:

@@ -80,8 +80,8 @@ fn soak_one_replica_of_the_chart_hosts_everything_and_grows() -> anyhow::Result<
     live("growth", &helm::program())
 }
 
-/// Proves: a release of the last version is upgraded with its own values, and then moves its participants to the
-/// replicas' port. Both at once are refused.
+/// Proves: a release of the last version is refused while a database has a port of its own, and is upgraded with its
+/// own values after that. Then the replicas take over a participant that has run apart.
 #[test]
 fn soak_the_released_chart_is_upgraded_and_moved() -> anyhow::Result<()> {
     live("released", &helm::program())

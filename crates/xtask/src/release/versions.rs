@@ -8,7 +8,7 @@ use super::{VERSION, files};
 use crate::process::project_files;
 
 /// Files that must state the version, and what stands before it. White space and quotes do not count.
-const STATED: [(&str, &str); 8] = [
+const STATED: [(&str, &str); 7] = [
     ("CHANGELOG.md", "##"),
     (
         "clients/java/pom.xml",
@@ -19,7 +19,6 @@ const STATED: [(&str, &str); 8] = [
     ("clients/python/client/pyproject.toml", "version="),
     ("deploy/helm/triumvir/Chart.yaml", "version:"),
     ("deploy/helm/triumvir/Chart.yaml", "appVersion:"),
-    ("deploy/kubernetes/kustomization.yaml", "newTag:"),
 ];
 
 /// Wherever a version follows one of these in a page, a POM or a manifest, it must be today's.

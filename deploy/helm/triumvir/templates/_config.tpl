@@ -59,19 +59,17 @@ one replica at a time, and every other change is reloaded by the replicas that r
 {{- define "triumvir.database" -}}
 {{- $name := index . 1 }}
 {{- $one := last . }}
-{{- $table := merge (dict "url_file" (include "triumvir.urlFile" .)) (pick $one "port") ($one.settings | default dict) }}
+{{- $table := merge (dict "url_file" (include "triumvir.urlFile" .)) ($one.settings | default dict) }}
 {{- $tables := dict "database" (dict $name $table) }}
 {{- with $one.outbox }}{{ $_ := set $tables "outbox" (dict $name .) }}{{ end }}
 {{- toJson $tables }}
 {{- end }}
 
-{{/* The tables of the participants that use the replica's port and certificate, in JSON. */}}
+{{/* The tables of the hosted participants, in JSON. */}}
 {{- define "triumvir.reloadedSettings" -}}
 {{- $config := dict }}
 {{- range $name, $one := .Values.databases }}
-{{- if not $one.port }}
 {{- $_ := merge $config (include "triumvir.database" (list $ $name $one) | fromJson) }}
-{{- end }}
 {{- end }}
 {{- range $name, $one := .Values.participants }}
 {{- if $one.journal }}
@@ -94,9 +92,6 @@ one replica at a time, and every other change is reloaded by the replicas that r
   "http_listen" "0.0.0.0:7501"
   "metrics_listen" "0.0.0.0:7701"
   "log_format" "json" }}
-{{- range $name, $one := include "triumvir.withPort" . | fromJson }}
-{{- $_ := merge $config (include "triumvir.database" (list $ $name $one) | fromJson) }}
-{{- end }}
 {{- range $name, $one := $.Values.issuers }}
 {{- $_ := merge $config (dict "issuer" (dict $name (include "triumvir.issuer" (list $name $one) | fromJson))) }}
 {{- end }}
@@ -133,9 +128,6 @@ one replica at a time, and every other change is reloaded by the replicas that r
 
 {{/* The sources of the files that the replicas' configuration names. */}}
 {{- define "triumvir.replicaSources" -}}
-{{- range $name, $one := include "triumvir.withPort" . | fromJson }}
-{{ include "triumvir.participantSources" (list $ $name $one) }}
-{{- end }}
 {{- range $name, $one := merge (deepCopy .Values.databases) .Values.participants }}
 {{- $isHosted := or $one.journal (hasKey $.Values.databases $name) }}
 {{- if and $isHosted $one.urlSecret (not (has $one.urlSecret.name $.Values.secrets)) }}

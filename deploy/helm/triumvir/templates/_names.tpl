@@ -44,15 +44,6 @@
 {{- toJson $apart }}
 {{- end }}
 
-{{/* The databases that have a port, and therefore certificates, of their own, in JSON. */}}
-{{- define "triumvir.withPort" -}}
-{{- $found := dict }}
-{{- range $name, $one := .Values.databases }}
-{{- if $one.port }}{{ $_ := set $found $name $one }}{{ end }}
-{{- end }}
-{{- toJson $found }}
-{{- end }}
-
 {{/* The secrets that the ingress controller presents to the replicas if they have a key, in JSON. */}}
 {{- define "triumvir.ingressSecrets" -}}
 {{- $ingress := .Values.console.ingress }}
@@ -114,12 +105,10 @@ labels:
 {{- $hosts := include "triumvir.hosts" (list $ $place) | fromJsonArray }}
 {{- $all = append $all (dict "role" "replica" "owner" (int $replica.id | toString) "hosts" $hosts) }}
 {{- end }}
-{{- range $group := list (include "triumvir.withPort" . | fromJson) (include "triumvir.apart" . | fromJson) }}
-{{- range $name, $one := $group }}
+{{- range $name, $one := include "triumvir.apart" . | fromJson }}
 {{- $all = append $all (dict "role" "participant" "owner" $name) }}
 {{- with $one.outbox }}
 {{- $all = append $all (dict "role" "client" "owner" (printf "%s-outbox" $name) "limits" (prepend . $name)) }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- if .Values.backup.enabled }}

@@ -16,13 +16,6 @@
 {{- if and $values.singleReplica (not $values.restore.from) (lookup "v1" "Service" .Release.Namespace (include "triumvir.nameOf" (list . "b"))) }}
 {{- fail "singleReplica is set, but more replicas are installed: the cluster would lose its majority" }}
 {{- end }}
-{{- if include "triumvir.reloadedSettings" . | fromJson }}
-{{- range include "triumvir.runningPods" . | fromJsonArray }}
-{{- if dig "metadata" "annotations" "triumvir/config" "" . }}
-{{- fail (printf "%s is of an earlier version, which cannot call a participant on a replica's port. First upgrade with your former values, and then leave out `port` or set `journal`" .metadata.name) }}
-{{- end }}
-{{- end }}
-{{- end }}
 
 {{- $places := dict }}
 {{- $founders := dict "1" "a" "2" "b" "3" "c" }}
@@ -38,12 +31,6 @@
 {{- fail (printf "replicas.%s.id is %s, but replica %s has taken that place, and a removed replica cannot run again. Have you left out a file with values?" $place $id $running) }}
 {{- end }}
 {{- end }}
-{{- /* The first version of the chart has the cluster's name only in this annotation. */}}
-{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "triumvir.nameOf" (list $ "replica" (int $id))) | dig "spec" "template" "metadata" "annotations" "triumvir/config" "" }}
-{{- if not (contains (printf "\"cluster\" = %s\n" (include "triumvir.cluster" $ | toJson)) .) }}
-{{- fail "cluster can never change: the replicas would refuse their volumes" }}
-{{- end }}
-{{- end }}
 {{- if ne (get $founders $id | default $place) $place }}
 {{- fail (printf "replicas.%s.id: the id %s belongs to the place %s. A new replica needs an id from 4 on that was never used" $place $id (get $founders $id)) }}
 {{- end }}
@@ -55,17 +42,14 @@
 {{- end }}
 {{- end }}
 
-{{- $ports := dict }}
 {{- range $name, $one := $values.databases }}
-{{- $port := int $one.port | toString }}
-{{- with get $ports $port }}
-{{- fail (printf "databases.%s and databases.%s have the same port %s: each needs one of its own" . $name $port) }}
+{{- if hasKey $one "port" }}
+{{- fail (printf "databases.%s.port: a database shares the replicas' port and certificate. Remove this value. If the installed release has it, first upgrade that release without it, with its present chart and image" $name) }}
 {{- end }}
-{{- if $one.port }}{{ $_ := set $ports $port $name }}{{ end }}
 {{- if hasKey $values.participants $name }}
 {{- fail (printf "%s is in both databases and participants: keep one" $name) }}
 {{- end }}
-{{- range list "url" "url_file" "port" "tls" }}
+{{- range list "url" "url_file" }}
 {{- if hasKey ($one.settings | default dict) . }}
 {{- fail (printf "databases.%s.settings.%s: the chart sets this key itself" $name .) }}
 {{- end }}

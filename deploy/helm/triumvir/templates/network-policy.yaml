@@ -15,12 +15,6 @@ spec:
       ports:
         - port: 7401
         - port: 7501
-        {{- range include "triumvir.withPort" . | fromJson }}
-        - port: {{ int .port }}
-        {{- end }}
-    # When a database gives up a port of its own, the replicas that have not restarted yet still use it.
-    - from: [{{ toJson $own }}]
-      ports: [{ port: 7601, endPort: 7699 }]
     {{- with $policy.ingress }}
     - from: {{ toJson . }}
       ports: [{ port: 7501 }]

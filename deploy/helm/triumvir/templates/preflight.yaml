@@ -23,8 +23,7 @@ spec:
 {{- end }}
 
 {{- with include "triumvir.reloadedSettings" . | fromJson }}
-{{- /* An image that is too old for these tables refuses the key `participant`. */}}
-{{- $tables := include "triumvir.toml" (set . "participant" (.participant | default dict)) }}
+{{- $tables := include "triumvir.toml" . }}
 ---
 # These tables reach all replicas at once, and with a misspelt key none of them could start again.
 {{ include "triumvir.preflight" (list $ "check-settings" (dict "triumvir/config" $tables)) }}

@@ -69,9 +69,6 @@ spec:
             - { name: grpc, containerPort: 7401 }
             - { name: https, containerPort: 7501 }
             - { name: metrics, containerPort: 7701 }
-            {{- range include "triumvir.withPort" $ | fromJson }}
-            - { name: database-{{ int .port }}, containerPort: {{ int .port }} }
-            {{- end }}
           {{- /* /livez does not depend on other replicas, so a partition restarts nothing. */}}
           {{- range $probe, $path := dict "startup" "/livez" "liveness" "/livez" "readiness" "/readyz" }}
           {{ $probe }}Probe: {{ merge (dict "httpGet" (dict "path" $path "port" "metrics")) (get $.Values.probes $probe) | toJson }}

@@ -12,8 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-Json = dict[str, Any]
-T = TypeVar("T")
+type Json = dict[str, Any]
 
 # The address of the test's own network namespace on the pods' network.
 HOST = "10.77.0.1"
@@ -32,7 +31,7 @@ def run(*line: str | Path, stdin: str | None = None) -> str:
     return ran.stdout
 
 
-def wait(waited_for: str, probe: Callable[[], T | None], seconds: float = 240) -> T:
+def wait[T](waited_for: str, probe: Callable[[], T | None], seconds: float = 240) -> T:
     """Repeats `probe` until it returns something. The deadline only ends a test that hangs."""
     deadline = time.monotonic() + seconds
     while not (found := probe()):

@@ -15,6 +15,7 @@ from control import HOST, Json, wait
 from shop import CHART, EVERYTHING, ROOT, Shop, nats, sql
 
 ALONE = "--set=singleReplica=true"
+EARLIER = "--set=image.tag=earlier"
 
 
 def change(shop: Shop, edit: Callable[[Json], object], *args: str) -> None:
@@ -110,8 +111,9 @@ def guard(shop: Shop, *args: str) -> str:
     rendered = shop.helm(
         "template", "shop", CHART, "--values", EVERYTHING, "--show-only=templates/preflight.yaml", *args
     )
-    shop.kubectl("create", "--filename=-", stdin=rendered)
     name = "shop-triumvir-guard"
+    (job,) = (one for one in yaml.safe_load_all(rendered) if one["metadata"]["name"] == name)
+    shop.kubectl("create", "--filename=-", stdin=json.dumps(job))
     ended = wait(name, lambda: shop.control.all("jobs", "batch")[name]["status"].keys() & {"succeeded", "failed"})
     shop.kubectl("delete", "job", name)
     log = last_log(shop, name)
@@ -180,12 +182,19 @@ def the_ca_is_replaced(shop: Shop) -> None:
 def the_last_version_is_installed(shop: Shop) -> None:
     source = Path(os.environ["TRIUMVIR_EARLIER_SOURCE"])
     shop.chart, shop.values = source / CHART.relative_to(ROOT), source / EVERYTHING.relative_to(ROOT)
-    install(shop, "--set=image.tag=earlier")
-    shop.chart = CHART
+    install(shop, EARLIER)
+
+
+def its_database_must_give_up_its_port_first(shop: Shop) -> None:
+    assert "Remove this value" in refusal(lambda: shop.helm("upgrade", "shop", CHART, "--reuse-values"))
+    shop.nodes.most_unready = 0
+    change(shop, lambda values: values["databases"]["orders"].pop("port"), EARLIER, "--wait")
+    assert shop.nodes.most_unready == 1, shop.nodes.most_unready
+    commit_everywhere(shop)
 
 
 def it_is_upgraded_with_its_own_values(shop: Shop) -> None:
-    assert "First upgrade" in refusal(lambda: shop.upgrade("--set=participants.events.journal=orders"))
+    shop.chart = CHART
     assert "can never change" in refusal(lambda: shop.upgrade("--set=cluster=other"))
     shop.nodes.most_unready = 0
     # This also keeps the defaults of the former chart, which lack the newer values.
@@ -195,13 +204,8 @@ def it_is_upgraded_with_its_own_values(shop: Shop) -> None:
     commit_everywhere(shop)
 
 
-def its_participants_move_to_the_port_of_the_replicas(shop: Shop) -> None:
-    def edit(values: Json) -> None:
-        del values["databases"]["orders"]["port"]
-        values["participants"]["events"]["journal"] = "orders"
-
-    change(shop, edit, "--wait")
-    assert shop.nodes.most_unready == 1, shop.nodes.most_unready
+def a_participant_moves_into_the_replicas(shop: Shop) -> None:
+    change(shop, lambda values: values["participants"]["events"].update(journal="orders"), "--wait")
     commit_everywhere(shop)
     before = processes(shop)
     change(shop, lambda values: values["participants"]["events"].pop("journalSecret"))
@@ -223,7 +227,8 @@ GROWTH: list[Callable[[Shop], None]] = [
 ]
 RELEASED: list[Callable[[Shop], None]] = [
     the_last_version_is_installed,
+    its_database_must_give_up_its_port_first,
     it_is_upgraded_with_its_own_values,
-    its_participants_move_to_the_port_of_the_replicas,
+    a_participant_moves_into_the_replicas,
     each_replica_has_one_key_and_its_own_ports,
 ]

@@ -36,7 +36,7 @@ def each_pod_holds_only_its_own_keys(shop: Shop) -> None:
     for number, pod in replicas(shop).items():
         files = [path.read_bytes() for path in (pod.directory / "volumes").rglob("*") if path.is_file()]
         held = {keys[file] for file in files if b"PRIVATE KEY" in file}
-        assert held == {f"replica-{number}", "participant-orders", "client-orders-outbox"}, held
+        assert held == {f"replica-{number}"}, held
 
 
 def tokens_of_service_accounts_work(shop: Shop) -> None:
