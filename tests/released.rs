@@ -1,5 +1,5 @@
-//! What a release promises to the ones after it: they open its data directories, tables and backup files, and programs that
-//! were written for it keep working. `released/` has these files and the interfaces. docs/internals/releasing.md says how to add to them.
+//! What a release promises to the ones after it: they open its data directories, tables and backup files, and a cluster of the
+//! last one is upgraded while it runs. `released/` has these files and the interfaces. docs/internals/releasing.md says how to add to them.
 
 mod backups;
 mod commits;
@@ -11,7 +11,6 @@ mod journals;
 mod markers;
 mod outboxes;
 mod outcomes;
-mod programs;
 mod recorded;
 mod revocations;
 mod sagas;

@@ -1,11 +1,12 @@
-//! Builds the program `triumvir` of an earlier revision of this repository.
+//! Provides the sources and the program `triumvir` of an earlier revision of this repository.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::ensure;
 
-use crate::process::{cargo_command, root, run};
+use crate::process::{self, cargo_command, root, run};
 
 /// Builds `revision`, a commit, a tag or a branch, with these options of `cargo build`. `profile` is the folder in
 /// which cargo puts the program. Returns its path.
@@ -36,4 +37,24 @@ pub(crate) fn build(revision: &str, profile: &str, options: &[&str]) -> anyhow::
     let program = folder.join(profile).join("triumvir");
     ensure!(program.exists(), "{} was not built", program.display());
     Ok(program)
+}
+
+/// Extracts a revision, unless that is done. Returns its root.
+pub(crate) fn extract(revision: &str) -> anyhow::Result<PathBuf> {
+    let commit = process::git(&["rev-parse", "--verify", &format!("{revision}^{{commit}}")])?;
+    let directory = root().join("target/earlier");
+    let source = directory.join(commit.trim());
+    if !source.exists() {
+        // An interrupted extraction must not count.
+        fs::create_dir_all(&directory)?;
+        let partial = tempfile::tempdir_in(directory)?;
+        let archive = partial.path().join("source.tar");
+        let mut git = process::command("git");
+        git.args(["archive", "--prefix=source/", commit.trim(), "-o"]);
+        run(git.arg(&archive))?;
+        let mut tar = process::command("tar");
+        run(tar.arg("-xf").arg(archive).current_dir(&partial))?;
+        fs::rename(partial.path().join("source"), &source)?;
+    }
+    Ok(source)
 }

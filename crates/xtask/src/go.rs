@@ -9,7 +9,7 @@ use crate::process::{self, root};
 use crate::tools;
 
 /// The programs outside the module.
-const OTHERS: [&str; 15] = [
+const OTHERS: [&str; 13] = [
     "../../benches/go/commits.go",
     "../../benches/go/onephase.go",
     "../../benches/go/order.go",
@@ -23,8 +23,6 @@ const OTHERS: [&str; 15] = [
     "../../tests/clients/failover/app.go",
     "../../tests/clients/languages/go/main.go",
     "../../tests/clients/languages/go/parts/main.go",
-    "../../tests/released/634e3262/order.go",
-    "../../tests/released/ebf3a2f2/order.go",
 ];
 
 /// A module of its own, which compiles only together with generated code.

@@ -11,7 +11,7 @@ use crate::process::{self, root};
 const USUAL: [&str; 5] = ["kafka", "kafka-3", "artemis", "classic", "keycloak"];
 
 /// Maven's plugin that fetches jars.
-pub(crate) const PLUGIN: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0";
+const PLUGIN: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0";
 
 pub(crate) fn fetch_all() -> anyhow::Result<()> {
     USUAL.into_iter().try_for_each(fetch)

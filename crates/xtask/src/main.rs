@@ -13,7 +13,6 @@ mod earlier;
 mod engine;
 mod go;
 mod image;
-mod interfaces;
 mod jars;
 mod java;
 mod lanes;
@@ -78,8 +77,6 @@ enum Task {
     Compare(compare::With),
     /// Upgrade a running cluster from an earlier revision to this one, under load.
     Upgrade(upgrade::Args),
-    /// Check that the client packages and the stable crates keep the public interfaces of an earlier revision.
-    Interfaces(interfaces::Args),
     /// The same as `test --all`.
     Ci,
 }
@@ -104,7 +101,6 @@ fn main() -> anyhow::Result<()> {
         Task::Release(args) => release::run(&args),
         Task::Compare(with) => compare::run(&with),
         Task::Upgrade(args) => upgrade::run_upgrade(&args),
-        Task::Interfaces(args) => interfaces::run_interfaces(&args),
         Task::Ci => test::run_gate(),
     }
 }

@@ -9,7 +9,7 @@ use crate::tools;
 const INVENTORY: &str = "../../docs/examples/grpc/python";
 
 /// What is checked beside the package.
-const OTHERS: [&str; 21] = [
+const OTHERS: [&str; 19] = [
     INVENTORY,
     "../../docs/examples/python/client",
     "../../docs/examples/python/django_tests",
@@ -29,8 +29,6 @@ const OTHERS: [&str; 21] = [
     "../../tests/operations/kubernetes/chart",
     "../../tests/operations/kubernetes/pods",
     "../../tests/released/application.py",
-    "../../tests/released/634e3262",
-    "../../tests/released/ebf3a2f2",
 ];
 
 pub(crate) fn check() -> anyhow::Result<()> {

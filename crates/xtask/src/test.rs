@@ -7,7 +7,8 @@ mod plain;
 mod suite;
 
 pub(crate) use self::environment::Environment;
-pub(crate) use self::suite::{BINARY, Suite, names_of};
+use self::suite::BINARY;
+pub(crate) use self::suite::{Suite, names_of};
 use crate::lanes::{Lane, Runner, Table, Tier};
 use crate::servers::Servers;
 

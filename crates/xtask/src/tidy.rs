@@ -13,7 +13,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
-pub(crate) use self::documents::{RELEASED_PAGES, links};
+pub(crate) use self::documents::links;
 use crate::process::{project_files, root};
 
 /// Problems, one line each.

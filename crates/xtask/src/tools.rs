@@ -1,5 +1,5 @@
 //! Installs the tools that the tests need in addition to Rust: the servers of databases and message brokers,
-//! promtool, kubectl, a browser, and the libraries of the examples. If a tool cannot be installed, the
+//! promtool, a browser, and the libraries of the examples. If a tool cannot be installed, the
 //! error names it.
 
 use std::path::{Path, PathBuf};
@@ -36,21 +36,16 @@ const FOR_GATE: [(&str, &str); 6] = [
 pub(crate) const PROTOC: (&str, &str) = ("protoc", "protobuf-compiler");
 
 /// The same for the other lanes.
-const FOR_OTHERS: [(&str, &str); 12] = [
+const FOR_OTHERS: [(&str, &str); 10] = [
     ("/bin/ip", "iproute2"),
     ("chromium", "chromium"),
     ("redis-server", "redis-server"),
     ("promtool", "prometheus"),
-    ("kubectl", "kubernetes-client"),
     ("/usr/sbin/pgbouncer", "pgbouncer"),
     ("/usr/sbin/pgpool", "pgpool2"),
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/share/java/postgresql.jar", "libpostgresql-jdbc-java"),
     ("/usr/share/java/spring3-jdbc.jar", "libspring-jdbc-java"),
-    (
-        "/usr/share/java/jackson-databind.jar",
-        "libjackson2-databind-java",
-    ),
     (
         "/usr/share/gocode/src/github.com/lib/pq",
         "golang-github-lib-pq-dev",

@@ -2,20 +2,16 @@
 
 use std::ffi::OsString;
 
+use anyhow::Context as _;
+
 use crate::earlier;
 use crate::process::{git, run};
-use crate::test::{BINARY, Suite};
+use crate::test::Suite;
 
-/// The latest revision that counts as released.
-pub(crate) const LAST_RELEASE: &str = "ebf3a2f2";
+/// The latest revision that counts as released. A rolling upgrade works from it, and from no earlier one.
+const LAST_RELEASE: &str = "c0bf932b";
 
-/// The first release whose replicas host adapters, and run sagas.
-const HOSTING: &str = "634e3262";
-
-/// The first release with the outbox. Its program has that only as a feature.
-const OUTBOX: &str = "ebf3a2f2";
-
-/// The process test reads the path of the earlier binary from this variable.
+/// The process tests read the paths of the earlier binary and its sources from these variables.
 const EARLIER: &str = "TRIUMVIR_EARLIER_BIN";
 const SOURCE: &str = "TRIUMVIR_EARLIER_SOURCE";
 
@@ -32,37 +28,20 @@ pub(crate) fn run_upgrade(args: &Args) -> anyhow::Result<()> {
 
 /// The variables that name the last release's program and its sources.
 pub(crate) fn last_release() -> anyhow::Result<[(&'static str, OsString); 2]> {
-    let features = ["--features=triumvir-cli/nats,triumvir-cli/outbox"];
-    let program = earlier::build(LAST_RELEASE, "debug", &features)?;
-    let source = crate::interfaces::extract(LAST_RELEASE)?;
+    variables(LAST_RELEASE)
+}
+
+fn variables(revision: &str) -> anyhow::Result<[(&'static str, OsString); 2]> {
+    let features = ["--features=triumvir-cli/failpoints,triumvir-cli/nats"];
+    let program = earlier::build(revision, "debug", &features)?;
+    let source = earlier::extract(revision)?;
     Ok([(EARLIER, program.into()), (SOURCE, source.into())])
 }
 
 pub(crate) fn from(revision: &str) -> anyhow::Result<()> {
+    git(&["merge-base", "--is-ancestor", LAST_RELEASE, revision])
+        .with_context(|| format!("a rolling upgrade needs {LAST_RELEASE} or a later revision"))?;
     let suite = Suite::on_disk()?;
-    let includes = |release| git(&["merge-base", "--is-ancestor", release, revision]).is_ok();
-    // An earlier revision may lack the other features of the tests.
-    let mut features = vec!["--features=triumvir-cli/failpoints"];
-    let mut programs = "test(/^released::programs::/)".to_owned();
-    match includes(OUTBOX) {
-        true => features.push("--features=triumvir-cli/nats,triumvir-cli/outbox"),
-        false => programs += &format!(" - test({OUTBOX})"),
-    }
-    let earlier = earlier::build(revision, "debug", &features)?;
-    let mut tests = "test(/^released::upgrade::/)".to_owned();
-    if includes(HOSTING) {
-        // Applications may be upgraded before their cluster.
-        run(suite.of(&programs).env(BINARY, &earlier))?;
-    } else {
-        eprintln!(
-            "{revision} is older than {HOSTING}, so the tests with hosted adapters and sagas do not run"
-        );
-        tests += " - test(/hosted|sagas/)";
-    }
-    if !includes(OUTBOX) {
-        eprintln!("{revision} has no local steps and no outbox, so their tests do not run");
-        tests += " - test(workers) - test(hosting)";
-    }
-    let source = crate::interfaces::extract(revision)?;
-    run(suite.of(&tests).env(EARLIER, earlier).env(SOURCE, source))
+    let variables = variables(revision)?;
+    run(suite.of("test(/^released::upgrade::/)").envs(variables))
 }

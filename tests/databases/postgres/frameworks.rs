@@ -1,25 +1,25 @@
-//! Runs the examples in docs/examples for each framework, and does what docs/use/http.md warns
-//! of.
+//! Runs the examples in docs/examples for each framework of Python. Also does what docs/use/http.md teaches for
+//! the frameworks of other languages, and what it warns of.
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use futures::future::try_join_all;
 use tokio::process::{Child, Command};
-use triumvir_testkit::{Cluster, ProcessSlot};
+use triumvir_testkit::Cluster;
 use triumvir_tests::{Setup, Shop, System, path, python};
 
-use super::example::{application, encrypted, open};
+use super::example::{encrypted, open};
 
-/// The folders of Debian's packages for Go and Java.
+/// The programs that use plain HTTP.
+const OTHERS: &str = "tests/databases/postgres/others";
+
+/// The directories of Debian's packages for Go and Java.
 const GO_PACKAGES: &str = "/usr/share/gocode";
 const JAVA_PACKAGES: &str = "/usr/share/java";
-const JARS: [&str; 9] = [
+const JARS: [&str; 6] = [
     "commons-logging",
-    "jackson-annotations",
-    "jackson-core",
-    "jackson-databind",
     "postgresql",
     "spring3-beans",
     "spring3-core",
@@ -30,10 +30,9 @@ const JARS: [&str; 9] = [
 /// The command line of a program, up to the arguments that a test adds.
 type Program = Vec<PathBuf>;
 
-/// Proves, for the example of each framework: it places an order in both databases, although what it
-/// has prepared early is aborted while the example works. If one database refuses an order, nothing
-/// of it is in the other. The traps are as docs/use/http.md describes them. All connections to
-/// the cluster are encrypted.
+/// Proves, for the example of each framework: it places an order in both databases, and prepares nothing while it
+/// waits for a lock. If one database refuses an order, nothing of it is in the other. The traps are as
+/// docs/use/http.md describes them. All connections to the cluster are encrypted.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
     let mut shop = open(
@@ -50,11 +49,12 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
     let as_app = "set role app";
     shop.server.psql("orders", &[as_app, orders]).await?;
     shop.server.psql("stock", &[as_app, items, books]).await?;
-    let folder = tempfile::tempdir()?;
-    let examples = examples(folder.path()).await?;
+    let example = |name| python(&format!("docs/examples/python/client/with_{name}.py"));
+    let frameworks = ["psycopg", "psycopg2", "asyncpg", "sqlalchemy", "django"];
+    let examples = frameworks.into_iter().map(example);
+    let examples = examples.collect::<Result<Vec<_>, _>>()?;
 
-    // Every example prepares its order, and then waits for its book. Those for Python prepare all of it later.
-    let early = examples.len() - 5;
+    // Every example writes its order, and then waits for its book.
     let lock = [
         "begin",
         "select from items for update",
@@ -65,7 +65,7 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
         shop.server.psql("stock", &lock).await?;
         let book = |_| vec![number.to_string(), format!("book {number}")];
         let placing = start(&shop, example, book)?;
-        abort_at_the_lock(&mut shop, usize::from(number <= early)).await?;
+        wait_at_the_lock(&mut shop).await?;
         let unlock = "rollback prepared 'lock'";
         shop.server.psql("stock", &[unlock]).await?;
         for output in end(placing).await? {
@@ -82,13 +82,12 @@ async fn the_example_of_each_framework_works() -> anyhow::Result<()> {
     }
     check(&mut shop, examples.len()).await?;
 
-    check_traps(&shop, folder.path()).await
+    check_traps(&shop, tempfile::tempdir()?.path()).await
 }
 
-/// Proves, for the file that applications copy in each language: it commits prepared work together
-/// with a part of a participant that does its work itself. If the commit request is refused, the
-/// prepared work is undone, although the database would wait an hour for another request. A
-/// transaction that may be committed is reported as unknown, not as refused.
+/// Proves, for each framework that docs/use/http.md lists: what it prepares between `first` and `last` commits
+/// together with a part of a participant that does its work itself. If the commit request is refused, an abort rolls
+/// the prepared work back, although the database would wait an hour for another request.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<()> {
     let server = Shop::server(&[]).await?;
@@ -126,13 +125,6 @@ async fn each_language_can_commit_at_other_participants_too() -> anyhow::Result<
             "order {number} is not at the other participant"
         );
     }
-
-    let checker = python("tests/databases/postgres/others/unknown.py")?;
-    let check = |program: &Program| {
-        let line = [checker.as_slice(), program].concat();
-        complete(application(&shop, &line, ProcessSlot::http_address))
-    };
-    try_join_all(programs.iter().map(check)).await?;
     Ok(())
 }
 
@@ -157,13 +149,9 @@ async fn check_placed(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
 
 /// Checks what happens to an application that makes a typical mistake.
 async fn check_traps(shop: &Shop, folder: &Path) -> anyhow::Result<()> {
+    javac(folder, &["tests/databases/postgres/traps/Autocommit.java"]).await?;
     let traps = [
-        go(
-            folder,
-            "autocommit",
-            &["tests/databases/postgres/traps/autocommit.go"],
-        )
-        .await?,
+        go(folder, "tests/databases/postgres/traps/autocommit.go").await?,
         java(folder, "Autocommit"),
         vec![
             "node".into(),
@@ -207,80 +195,43 @@ async fn end(programs: Vec<Child>) -> anyhow::Result<Vec<Output>> {
     Ok(try_join_all(ends).await?)
 }
 
-/// Waits until an example waits for its book with `count` orders prepared, and aborts their transactions.
-async fn abort_at_the_lock(shop: &mut Shop, count: usize) -> anyhow::Result<()> {
+/// Waits until an example waits for its book, with no order prepared.
+async fn wait_at_the_lock(shop: &mut Shop) -> anyhow::Result<()> {
     let Shop { system, server } = shop;
     let probe = async |_: &mut Cluster| {
         let waiting = "select pid from pg_stat_activity \
              where wait_event_type = 'Lock' and query ilike '%items%'";
-        let prepared = "select split_part(gid, '/', 3) from pg_prepared_xacts \
-             where gid like 'triumvir/orders/%'";
+        let prepared = "select gid from pg_prepared_xacts where gid like 'triumvir/orders/%'";
         let waiting = server.psql("postgres", &[waiting]).await;
         match (waiting, server.psql("postgres", &[prepared]).await) {
-            (Ok(waiting), Ok(ids)) if !waiting.is_empty() && ids.lines().count() == count => {
-                Ok(ids)
-            }
+            (Ok(waiting), Ok(ids)) if !waiting.is_empty() && ids.is_empty() => Ok(()),
             other => Err(format!("{other:?}")),
         }
     };
     let waited_for = "the example to wait for the lock";
-    let ids = system.cluster.wait_until(waited_for, probe).await?;
-    for id in ids.lines() {
-        let output = system.run(&["outcome", id, "--decide"]).await?;
-        ensure!(output.stdout.contains("aborted"), "{output:?}");
-    }
-    Ok(())
+    Ok(system.cluster.wait_until(waited_for, probe).await?)
 }
 
-/// The example of each framework. Compiles those that need it.
-async fn examples(folder: &Path) -> anyhow::Result<Vec<Program>> {
-    let sources = [
-        "tests/released/helpers/WithJdbc.java",
-        "tests/released/helpers/WithSpring.java",
-        "tests/databases/postgres/traps/Autocommit.java",
-    ];
-    javac(folder, &sources).await?;
-    let sources = [
-        "tests/released/helpers/triumvir.go",
-        "tests/released/helpers/with_database_sql.go",
-    ];
-    let mut examples = vec![
-        go(folder, "with_database_sql", &sources).await?,
+/// The programs in [`OTHERS`], each behind the one that makes its HTTP requests. Compiles those that need it.
+async fn others(folder: &Path) -> anyhow::Result<Vec<Program>> {
+    let [jdbc, spring] = ["WithJdbc", "WithSpring"].map(|name| format!("{OTHERS}/{name}.java"));
+    javac(folder, &[&jdbc, &spring]).await?;
+    let programs = [
+        go(folder, &format!("{OTHERS}/with_database_sql.go")).await?,
         java(folder, "WithJdbc"),
         java(folder, "WithSpring"),
-        vec!["node".into(), path("tests/released/helpers/with_pg.js")],
+        vec!["node".into(), path(&format!("{OTHERS}/with_pg.js"))],
     ];
-    for name in ["psycopg", "psycopg2", "asyncpg", "sqlalchemy", "django"] {
-        examples.push(python(&format!(
-            "docs/examples/python/client/with_{name}.py"
-        ))?);
-    }
-    Ok(examples)
+    let plain = python(&format!("{OTHERS}/plain.py"))?;
+    let behind_plain = |program: &Program| [plain.as_slice(), program].concat();
+    Ok(programs.iter().map(behind_plain).collect())
 }
 
-/// The programs in tests/databases/postgres/others. Compiles those that need it.
-async fn others(folder: &Path) -> anyhow::Result<Vec<Program>> {
-    javac(folder, &["tests/databases/postgres/others/Others.java"]).await?;
-    let sources = [
-        "tests/released/helpers/triumvir.go",
-        "tests/databases/postgres/others/others.go",
-    ];
-    Ok(vec![
-        go(folder, "others", &sources).await?,
-        java(folder, "Others"),
-        vec![
-            "node".into(),
-            path("tests/databases/postgres/others/others.js"),
-        ],
-        python("tests/databases/postgres/others/others.py")?,
-    ])
-}
-
-/// Compiles Java programs, and the released classes that they use.
+/// Compiles Java programs, and the class with their settings.
 async fn javac(folder: &Path, sources: &[&str]) -> anyhow::Result<()> {
     let mut javac = Command::new("javac");
     javac.arg("-d").arg(folder).args(["-cp", &jars()]);
-    javac.arg("-sourcepath").arg(path("tests/released/helpers"));
+    javac.arg("-sourcepath").arg(path(OTHERS));
     javac.args(sources.iter().map(|source| path(source)));
     complete(javac).await
 }
@@ -295,11 +246,9 @@ fn java(folder: &Path, class: &str) -> Program {
     vec!["java".into(), "-cp".into(), classes.into(), class.into()]
 }
 
-/// Compiles a Go program. Copies its files, because Go requires them in one folder.
-async fn go(folder: &Path, name: &str, sources: &[&str]) -> anyhow::Result<Program> {
-    let copies = folder.join(format!("{name}-sources"));
-    std::fs::create_dir(&copies)?;
-    let program = folder.join(name);
+/// Compiles a Go program into `folder`.
+async fn go(folder: &Path, source: &str) -> anyhow::Result<Program> {
+    let program = folder.join("program");
     let mut go = Command::new("go");
     go.env("GO111MODULE", "off").env("GOPATH", GO_PACKAGES);
     let cache = path("target/go");
@@ -309,12 +258,7 @@ async fn go(folder: &Path, name: &str, sources: &[&str]) -> anyhow::Result<Progr
     let _turn = tokio::task::spawn_blocking(|| turn.lock().map(|()| turn)).await??;
     go.env("GOCACHE", cache);
     go.args(["build", "-gcflags=all=-N -l -dwarf=false", "-o"])
-        .arg(&program);
-    for source in sources.iter().map(|source| path(source)) {
-        let copy = copies.join(source.file_name().context("a file")?);
-        std::fs::copy(source, &copy)?;
-        go.arg(copy);
-    }
+        .args([&program, &path(source)]);
     complete(go).await?;
     Ok(vec![program])
 }

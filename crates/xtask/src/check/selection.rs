@@ -14,9 +14,9 @@ pub(super) enum Lint {
 /// Stands for the tests of the packages for Java, which Maven runs.
 const JAVA: &str = "java";
 
-const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(/^readme::|^clients::(plain|defaults)::python|programs::python_/)";
-const GO: &str = "test(/^clients::languages::(go_|together::|parts::go|careless::go)/) | test(/^clients::(plain|defaults)::go|programs::go_/)";
-const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node|careless::node)/) | test(/^clients::(plain|defaults)::node|programs::node_/)";
+const PYTHON: &str = "test(/^(clients::python|brokers::receiving)::/) | test(/^readme::|^clients::(plain|defaults)::python/)";
+const GO: &str = "test(/^clients::languages::(go_|together::|parts::go|careless::go)/) | test(/^clients::(plain|defaults)::go/)";
+const NODE: &str = "test(/^clients::languages::(node_|together::|parts::node|careless::node)/) | test(/^clients::(plain|defaults)::node/)";
 const RUST: &str = "test(/^clients::(rust::|grpc_examples::|languages::careless::rust)/)";
 const README: &str = "test(/^readme::/)";
 /// The tests that run the files in `docs/examples`, or programs that import them.
@@ -51,9 +51,6 @@ const ROWS: &[(&str, &[&str])] = &[
     ("clients/statements.json", &[PYTHON, GO, NODE, JAVA, RUST]),
     ("clients/workers.json", &[PYTHON, GO, NODE, JAVA, RUST]),
 
-    ("tests/released/634e3262/Shop.java", &[JAVA]),
-    ("tests/released/ebf3a2f2/Shop.java", &[JAVA]),
-    ("tests/released/helpers/", &["test(/^databases::postgres::frameworks::/)"]),
     ("tests/main_job", &["binary(=main_job)"]),
     ("benches/", &["package(=triumvir-benches) | test(/^clients::patterns::/)"]),
     ("deploy/", &["test(/^operations::(deploy|helm|kubernetes|recovery)::/) | test(/^(brokers|databases::postgres)::example::/)"]),

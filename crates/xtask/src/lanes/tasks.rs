@@ -7,8 +7,8 @@ use crate::process::{self, run};
 use crate::steps::Steps;
 use crate::test::first;
 use crate::{
-    build, chaos_mutants, deny, go, interfaces, java, model, node, python, references, release,
-    rust, simulate, tidy, tools,
+    build, chaos_mutants, deny, go, java, model, node, python, references, release, rust, simulate,
+    tidy, tools,
 };
 
 #[derive(Deserialize, Clone, Copy, PartialEq, Debug, clap::ValueEnum)]
@@ -17,8 +17,6 @@ pub(super) enum Task {
     First,
     Lints,
     Install,
-    Listings,
-    Interfaces,
     CargoTest,
     DocTests,
     Model,
@@ -33,8 +31,6 @@ impl Task {
             Self::First => first::add(steps),
             Self::Lints => lints(table, steps),
             Self::Install => steps.run("the features of `cargo install`", build::check_install),
-            Self::Listings => interfaces::add_recorded(steps),
-            Self::Interfaces => interfaces::add_from_source(steps),
             Self::CargoTest => steps.run("cargo test", || {
                 process::cargo(["test", "--locked", "--no-fail-fast"])
             }),

@@ -7,7 +7,6 @@ use super::markdown::{codes, sentence, table};
 use super::read;
 
 const SOURCE: &str = "clients/java/triumvir-spring-boot-starter/src/main/java/dev/triumvir/spring/TriumvirProperties.java";
-const LOCKS: &str = "clients/java/triumvir-spring-boot-starter/src/main/java/dev/triumvir/spring/internal/support/LockProperties.java";
 
 const INTRODUCTION: &str = "# Spring Boot properties
 
@@ -18,9 +17,7 @@ A duration has a unit, as in `500ms` or `10s`.
 
 pub(super) fn page() -> anyhow::Result<String> {
     let rows = properties(&read(SOURCE)?, "TriumvirProperties", "triumvir");
-    let mut rows = rows.with_context(|| format!("each component in {SOURCE} needs its @param"))?;
-    let locks = properties(&read(LOCKS)?, "LockProperties", "triumvir.pool");
-    rows.extend(locks.with_context(|| format!("each component in {LOCKS} needs its @param"))?);
+    let rows = rows.with_context(|| format!("each component in {SOURCE} needs its @param"))?;
     Ok(INTRODUCTION.to_owned() + &table(["property", "type", "default", "meaning"], rows))
 }
 

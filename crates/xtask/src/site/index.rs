@@ -7,7 +7,6 @@ use anyhow::{Context as _, ensure};
 
 use super::resolve;
 use crate::process::{project_files, root};
-use crate::tidy::RELEASED_PAGES;
 
 pub(super) const PATH: &str = "docs/README.md";
 
@@ -39,13 +38,7 @@ impl Index {
                 index.add_entry(line, &all)?;
             }
         }
-        // The pages under former names only point to their successors.
         all.retain(|page| !index.pages.contains(page));
-        all.retain(|page| {
-            !RELEASED_PAGES
-                .split_whitespace()
-                .any(|name| page == Path::new(name))
-        });
         ensure!(all.is_empty(), "{PATH} does not list {all:?}");
         Ok(index)
     }

@@ -10,7 +10,7 @@ use crate::scratch::Scratch;
 use crate::{build, java, process, tools};
 
 /// The process tests read the path of the binary from this variable.
-pub(crate) const BINARY: &str = "TRIUMVIR_BIN";
+pub(super) const BINARY: &str = "TRIUMVIR_BIN";
 
 const NEXTEST: &str = "cargo-nextest";
 

@@ -9,10 +9,6 @@ use crate::process::root;
 /// The sources that define the stable error codes.
 const CODES: &str = "crates/triumvir-wire/src/status";
 
-/// The pages that released binaries and deployment files name.
-pub(crate) const RELEASED_PAGES: &str = "docs/applications.md docs/databases.md docs/disasters.md docs/mariadb.md docs/operations.md \
-    docs/security.md docs/services.md";
-
 pub(super) fn check(files: &[PathBuf], findings: &mut Findings) -> anyhow::Result<()> {
     check_codes(files, findings)?;
     check_named_pages(files, findings);
@@ -47,7 +43,7 @@ fn check_named_pages(files: &[PathBuf], findings: &mut Findings) {
     let texts = files
         .iter()
         .filter_map(|path| Some((path.display().to_string(), read(path).ok()?)));
-    for (place, text) in texts.chain([("a release".to_owned(), RELEASED_PAGES.to_owned())]) {
+    for (place, text) in texts {
         let words = text.split(|c: char| !(c.is_alphanumeric() || "/.-_".contains(c)));
         let pages = words
             .map(|word| Path::new(word.trim_end_matches('.')))
