@@ -20,10 +20,6 @@ const OPTIONS = {
   // Warnings go to stderr. Anything below that level would go into the page.
   logLevel: "Warn",
   validation: { notDocumented: true, notExported: false },
-  // These only tell the drivers' types apart.
-  intentionallyNotDocumented: ["getConnection", "totalCount", "connect"].map(
-    (name) => `index.ConnectionOf.__type.${name}`,
-  ),
   router: "module",
   readme: "none",
   sort: ["source-order"],

@@ -1,22 +1,21 @@
-import type { Native } from "./branches/driver";
-import { around, independently } from "./branches/scopes";
-import { Cluster } from "./cluster/cluster";
-import type { Logger, Outcome } from "./cluster/exchange";
-import { checkedId, checkFunction, checkName, checkOptions } from "./common/checks";
-import { shown } from "./common/errors";
-import { shareClasses } from "./common/shared";
-import { type Abortable, abortable, onAbort } from "./common/waiting";
-import type { Databases } from "./drivers/handles";
-import { CommitMarker } from "./markers/commit";
-import { parseOnePhaseId } from "./markers/keys";
-import { sideAt } from "./markers/upkeep";
-import { passedBlock } from "./passed/block";
-import { Saga } from "./saga";
-import { LIMITS, type SagaOptions } from "./sagas/plan";
-import { checkRegistered, type Registry } from "./transaction/holdings";
-import { Runner, type TransactOptions } from "./transaction/runner";
-import { State } from "./transaction/state";
-import { Transaction } from "./transaction/transaction";
+import type { Native } from "./branches/driver.js";
+import { around, independently } from "./branches/scopes.js";
+import { Cluster } from "./cluster/cluster.js";
+import type { Logger, Outcome } from "./cluster/exchange.js";
+import { checkedId, checkFunction, checkName, checkOptions } from "./common/checks.js";
+import { shown } from "./common/errors.js";
+import { shareClasses } from "./common/shared.js";
+import { type Abortable, abortable, onAbort } from "./common/waiting.js";
+import type { Databases } from "./drivers/handles.js";
+import { CommitMarker } from "./markers/commit.js";
+import { parseOnePhaseId } from "./markers/keys.js";
+import { sideAt } from "./markers/upkeep.js";
+import { Saga } from "./saga.js";
+import { LIMITS, type SagaOptions } from "./sagas/plan.js";
+import { checkRegistered, type Registry } from "./transaction/holdings.js";
+import { Runner, type TransactOptions } from "./transaction/runner.js";
+import { State } from "./transaction/state.js";
+import { Transaction } from "./transaction/transaction.js";
 
 /** The settings of a client. */
 export interface Options<D = Databases> {
@@ -51,12 +50,6 @@ export interface Options<D = Databases> {
    * needs the table `triumvir_commit`, which the package creates. Default: `false`.
    */
   onePhase?: boolean;
-  /**
-   * A transaction then fails at a signal or a cancel that would be sent at once from inside it. In MariaDB and MySQL, it
-   * also fails after a swallowed error of a stream, with a stream that is still open, and at a write through a statement
-   * that mysql2 has prepared before it. Default: `false`.
-   */
-  strict?: boolean;
 }
 
 /** A client of a cluster. The whole program can share it. It connects when it is first used. */
@@ -65,15 +58,13 @@ export class Triumvir<D = Databases> {
   readonly runner: Runner;
 
   constructor(options: Options<D> = {}) {
-    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger", "onePhase", "strict");
+    if (Object.hasOwn(Object(options), "strict")) throw new TypeError("delete the option `strict`: every client is strict");
+    checkOptions(options, "databases", "replicas", "credentials", "tokenFile", "patience", "retryOn", "logger", "onePhase");
     if (options.retryOn) checkFunction(options.retryOn);
-    const { onePhase = false, strict = false } = options;
+    const { onePhase = false } = options;
     if (typeof onePhase !== "boolean") throw new TypeError(`onePhase is true or false: ${shown(onePhase)}`);
-    if (typeof strict !== "boolean") throw new TypeError(`strict is true or false: ${shown(strict)}`);
     const registry = checkedRegistry(options.databases ?? {});
-    const cluster = new Cluster(options);
-    cluster.isStrict = strict;
-    this.runner = new Runner(cluster, registry, passedBlock, options.retryOn, onePhase);
+    this.runner = new Runner(new Cluster(options), registry, options.retryOn, onePhase);
   }
 
   /** @internal */
@@ -86,7 +77,7 @@ export class Triumvir<D = Databases> {
    * calls `work` again. Only one call commits. With the option `transaction`, the work joins that one.
    */
   transact<R>(work: (transaction: Transaction<D>) => R, options: TransactOptions = {}): Promise<Awaited<R>> {
-    return this.runner.run(work, options, this.runner.own.patience);
+    return this.runner.run(work, options, this.cluster.patience);
   }
 
   /** Calls `work` and commits as `transact` does, but makes only one attempt. */
@@ -106,12 +97,12 @@ export class Triumvir<D = Databases> {
    */
   join(id: unknown, options: Abortable = {}): Pick<Transaction<D>, "id" | "at"> {
     checkOptions(options, "signal");
-    const state = new State(this.cluster, checkedId(id), this.runner.passedBlock);
+    const state = new State(this.cluster, checkedId(id));
     state.isForeign = true;
     const { signal } = options;
     return {
       id: state.id,
-      at: async (...args: [Native, Native]) => {
+      at: async (...args: [Native, Native, Native?]) => {
         signal?.throwIfAborted();
         const end = new Transaction(state, this.runner.registry).at(...args);
         return end.finally(onAbort(signal, () => state.cancel(signal?.reason)));
@@ -128,21 +119,21 @@ export class Triumvir<D = Databases> {
     checkOptions(options, "signal");
     const direct = parseOnePhaseId(id);
     if (!direct) return this.cluster.abort(checkedId(id), participants, options);
-    const [{ own, databases }, { name, key }, { signal }] = [this.runner, direct, options];
+    const [{ cluster, databases }, { name, key }, { signal }] = [this.runner, direct, options];
     checkRegistered(databases, name);
     signal?.throwIfAborted();
-    return abortable(new CommitMarker(sideAt(own, name, databases[name]), key).settle(own.patience, signal), signal);
+    return abortable(new CommitMarker(sideAt(cluster, name, databases[name]), key).settle(cluster.patience, signal), signal);
   }
 
   /** Declares a kind of sagas. */
   saga<Input = unknown>(kind: string, options: SagaOptions = {}): Saga<Input, D> {
     checkOptions(options, "version", "within", "history", ...LIMITS);
-    return new Saga(this, kind, options.within, options);
+    return new Saga(this, kind, options);
   }
 
   /** Closes the connections to the cluster. Idle ones do not keep the process alive. */
   close(): void {
-    this.runner.own.close();
+    this.cluster.close();
   }
 }
 

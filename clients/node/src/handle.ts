@@ -1,13 +1,13 @@
 import { randomUUID } from "node:crypto";
-import type { Triumvir } from "./client";
-import type { Exchange } from "./cluster/exchange";
-import { DENIED } from "./cluster/protocol";
-import { sagaPath, word, written } from "./cluster/saga-data";
-import { checkOptions } from "./common/checks";
-import { Refused, Terminated } from "./common/errors";
-import { type Abortable, Backoff } from "./common/waiting";
-import type { SagaDescription } from "./sagas/description";
-import { drawnId, refusedAtOnce, signalFields, signalIn, type SignalOptions } from "./sagas/signals";
+import type { Triumvir } from "./client.js";
+import type { Exchange } from "./cluster/exchange.js";
+import { DENIED } from "./cluster/protocol.js";
+import { sagaPath, word, written } from "./cluster/saga-data.js";
+import { checkOptions } from "./common/checks.js";
+import { Refused, Terminated } from "./common/errors.js";
+import { type Abortable, Backoff } from "./common/waiting.js";
+import type { SagaDescription } from "./sagas/description.js";
+import { drawnId, refusedAtOnce, signalFields, signalIn, type SignalOptions } from "./sagas/signals.js";
 
 // How long one request waits for a saga's end. With the replica's own 10 seconds, it is below the timeout of a request.
 const END_WAIT = 4000;
@@ -37,21 +37,21 @@ export class SagaHandle {
     for (let wasAccepted = false; ; wasAccepted = true) {
       const saga = await this.ask(exchange, options).catch((error) => {
         if (!(wasAccepted && error instanceof Refused && error.code === DENIED)) throw error;
-        if (!backoff) this.client.runner.own.warn(`the wait for ${this.name} goes on, and needs new credentials: ${error}`);
+        if (!backoff) this.client.cluster.warn(`the wait for ${this.name} goes on, and needs new credentials: ${error}`);
         return (backoff ??= new Backoff()).pause(options.signal);
       });
       if (!saga) continue;
       const { state, cause } = saga;
       backoff = undefined;
       if (state === "done" || state === "undone") return state;
-      if (String(state) === "terminated") throw new Terminated(this.name, cause ?? undefined);
+      if (state === "terminated") throw new Terminated(this.name, cause ?? undefined);
     }
   }
 
   /**
    * Sends a signal at once, even before the saga has reached its wait. For a plain wait, the first signal wins. Those for
-   * a wait with `signals` queue, so pass the same `id` if you retry the call. Inside a transaction, a `strict` client
-   * refuses this form: pass the option `transaction`, or use `independent`.
+   * a wait with `signals` queue, so pass the same `id` if you retry the call. Inside a transaction, this form is
+   * refused: pass the option `transaction`, or use `independent`.
    */
   signal(name: string, value?: unknown, options?: Omit<SignalOptions, "transaction">): Promise<SagaDescription>;
   /**
@@ -60,7 +60,7 @@ export class SagaHandle {
    */
   signal(name: string, value: unknown, options: SignalOptions): Promise<void>;
   signal(name: string, value?: unknown, options: SignalOptions = {}): Promise<SagaDescription | void> {
-    if (!options?.transaction) return refusedAtOnce(this.client.runner, "signal") ?? this.signalNow(name, value, options);
+    if (!options?.transaction) return refusedAtOnce("signal") ?? this.signalNow(name, value, options);
     const checked = () => {
       checkOptions(options, "signal", "id", "transaction");
       return { saga: this.name, fields: signalFields(name, value, drawnId(options.id)) };
@@ -70,14 +70,14 @@ export class SagaHandle {
 
   /**
    * Undoes the saga, or rejects with `Refused` because it comes too late. The field `cancel` of its result says whether
-   * a running step can still prevent that. It is sent at once, so a `strict` client refuses it inside a transaction: call
+   * a running step can still prevent that. It is sent at once, so it is refused inside a transaction: call
    * it in a function for `onCommit` or in a `call` step, or use `independent`.
    */
   cancel(options: Abortable = {}): Promise<SagaDescription> {
-    // The id keeps a retry from undoing the successor. Replicas below feature level 12 ignore it.
+    // The id keeps a retry from undoing the successor.
     const path = `/cancel?id=${randomUUID()}`;
     const exchange: Exchange = { call: "change", method: "POST", path, body: "{}", isAlone: true };
-    return refusedAtOnce(this.client.runner, "cancel") ?? this.ask(exchange, options);
+    return refusedAtOnce("cancel") ?? this.ask(exchange, options);
   }
 
   private async signalNow(name: string, value: unknown, options: SignalOptions): Promise<SagaDescription> {

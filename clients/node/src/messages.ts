@@ -2,8 +2,8 @@
 
 import { isUtf8 } from "node:buffer";
 import { types } from "node:util";
-import type { Native } from "./branches/driver";
-import { checkOptions } from "./common/checks";
+import type { Native } from "./branches/driver.js";
+import { checkOptions } from "./common/checks.js";
 
 interface Received {
   header(name: string): unknown;

@@ -1,19 +1,17 @@
 // Writes rows of the table `triumvir_outbox`. What no cluster would deliver is refused here, where the mistake is made.
 
 import { types } from "node:util";
-import { keyOf, type SagaKey, sagaName, word, written } from "./cluster/saga-data";
-import { traceContext } from "./cluster/trace";
-import { checkOptions } from "./common/checks";
-import { Malformed, shown } from "./common/errors";
-import { faultOf } from "./common/parts";
-import { document, type Message, writtenPart } from "./common/values";
-import { insertRow } from "./drivers/outbox";
-import { signalFields } from "./sagas/signals";
-import { substitute } from "./transaction/runner";
+import { keyOf, type SagaKey, sagaName, word, written } from "./cluster/saga-data.js";
+import { traceContext } from "./cluster/trace.js";
+import { checkOptions } from "./common/checks.js";
+import { Malformed, shown } from "./common/errors.js";
+import { faultOf } from "./common/publish.js";
+import { document, type Message, writtenPart } from "./common/values.js";
+import { insertRow } from "./drivers/outbox.js";
+import { signalFields } from "./sagas/signals.js";
 
 const MESSAGES_MAX = 1000;
 const PART_MAX = 2 * 1024 * 1024;
-const PUBLISH = new Set(["publish"]);
 // It does not show the object, which may have a password.
 const UNSUPPORTED =
   "`outbox` needs a connection of pg or mysql2, or a transaction of Prisma, TypeORM, Sequelize, Drizzle, Kysely, Knex " +
@@ -52,23 +50,18 @@ export interface Outbox {
   signal(kind: string, key: SagaKey, name: string, value?: unknown, options?: OutboxSignalOptions): Promise<void>;
 }
 
-/** @hidden As the callback of `map` or `Array.from`, it ignores the index and the array. */
-export function outbox(transaction: object, index: number, array?: readonly unknown[]): Outbox;
 /**
  * Returns the outbox in the database of `transaction`. That is a connection of pg or mysql2, a transaction of Prisma,
  * TypeORM, Sequelize, Drizzle, Kysely, Knex or postgres.js, or the handle of a block or a local step. It needs no client.
  */
-export function outbox(transaction: object, options?: OutboxOptions): Outbox;
-export function outbox(transaction: object, options: OutboxOptions | number = {}): Outbox {
-  const notBefore = isIndex(options) ? undefined : timeOf(options as OutboxOptions);
+export function outbox(transaction: object, options: OutboxOptions = {}): Outbox {
+  const notBefore = timeOf(options);
   async function write(at: string, part: string): Promise<void> {
     const size = Buffer.byteLength(part);
     if (size > PART_MAX) throw new Malformed(`a row of the outbox has ${size} bytes, and may have ${PART_MAX}`);
     const inserted = insertRow(transaction, at, part, notBefore);
-    if (inserted) return void (await inserted);
-    const fake = substitute.cluster?.standIn;
-    if (!fake || Object(transaction) !== transaction || "then" in transaction) throw new TypeError(UNSUPPORTED);
-    await fake.keepRow(at, part, notBefore);
+    if (!inserted) throw new TypeError(UNSUPPORTED);
+    await inserted;
   }
   function toSaga(kind: string, key: SagaKey, deed: string, fields: Record<string, string>): Promise<void> {
     const text = JSON.stringify(keyOf(sagaName(word("a saga's kind", kind), key)));
@@ -83,11 +76,6 @@ export function outbox(transaction: object, options: OutboxOptions | number = {}
       await toSaga(kind, key, "signal", signalFields(name, value, options.id, options.start));
     },
   };
-}
-
-/** A time such as `Date.now()` is too large for the index of an array. */
-function isIndex(value: unknown): boolean {
-  return typeof value === "number" && value === value >>> 0;
 }
 
 /** In Unix milliseconds. */
@@ -111,7 +99,7 @@ function published(participant: string, messages: Message[]): string {
   if (messages.some(Array.isArray)) throw new TypeError("pass each message as an argument, not an array of them");
   const textOf = (publish: Message[]) => document(writtenPart(participant, { publish }));
   const part = textOf(messages);
-  const fault = faultOf(JSON.parse(part), PUBLISH);
+  const fault = JSON.parse(part).publish.map(faultOf).find(Boolean);
   if (fault) throw new Malformed(`${participant}: ${fault}`);
   const { traceparent, tracestate } = traceContext();
   if (!traceparent) return part;

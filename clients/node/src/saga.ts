@@ -1,16 +1,16 @@
-import { noteStart } from "./branches/scopes";
-import type { Triumvir } from "./client";
-import { type SagaKey, sagaName, word, written } from "./cluster/saga-data";
-import { checkName, checkOptions } from "./common/checks";
-import { outside } from "./common/context";
-import { Malformed } from "./common/errors";
-import type { Abortable } from "./common/waiting";
-import type { Databases, HandleOf } from "./drivers/handles";
-import { registeredSource } from "./drivers/sources";
-import { SagaHandle } from "./handle";
-import type { CallAttempt, StepAttempt } from "./sagas/context";
-import type { SagaDescription } from "./sagas/description";
-import { find, type FindOptions } from "./sagas/find";
+import { noteStart } from "./branches/scopes.js";
+import type { Triumvir } from "./client.js";
+import { type SagaKey, sagaName, word, written } from "./cluster/saga-data.js";
+import { checkName, checkOptions } from "./common/checks.js";
+import { outside } from "./common/context.js";
+import { Malformed } from "./common/errors.js";
+import type { Abortable } from "./common/waiting.js";
+import type { Databases, HandleOf } from "./drivers/handles.js";
+import { registeredSource } from "./drivers/sources.js";
+import { SagaHandle } from "./handle.js";
+import type { CallAttempt, StepAttempt } from "./sagas/context.js";
+import type { SagaDescription } from "./sagas/description.js";
+import { find, type FindOptions } from "./sagas/find.js";
 import {
   type Code,
   type JoinOptions,
@@ -19,14 +19,14 @@ import {
   type SagaOptions,
   type StepOptions,
   type WaitOptions,
-} from "./sagas/plan";
-import { type Schedule, type ScheduleOptions, Schedules } from "./sagas/schedules";
-import { drawnId, refusedAtOnce, signalFields, signalIn, type SignalOrStartOptions } from "./sagas/signals";
-import type { TypedSaga } from "./sagas/typed";
-import { Worker, type WorkOptions } from "./sagas/worker";
-import { checkIsolation } from "./transaction/blocks";
-import type { State } from "./transaction/state";
-import type { Transaction } from "./transaction/transaction";
+} from "./sagas/plan.js";
+import { type Schedule, type ScheduleOptions, Schedules } from "./sagas/schedules.js";
+import { drawnId, refusedAtOnce, signalFields, signalIn, type SignalOrStartOptions } from "./sagas/signals.js";
+import type { TypedSaga } from "./sagas/typed.js";
+import { Worker, type WorkOptions } from "./sagas/worker.js";
+import { checkIsolation } from "./transaction/blocks.js";
+import type { State } from "./transaction/state.js";
+import type { Transaction } from "./transaction/transaction.js";
 
 /**
  * A kind of sagas, which `Triumvir.saga` returns. Only workers need to declare its steps. Inputs, results and signals
@@ -39,11 +39,10 @@ export class Saga<Input = unknown, D = Databases> {
     private readonly client: Triumvir,
     /** The name of the kind, such as `order`. */
     readonly kind: string,
-    within?: number,
-    options: Omit<SagaOptions, "within"> = {},
+    options: SagaOptions,
   ) {
     word("a saga's kind", kind);
-    this.plan = new Plan({ ...options, within });
+    this.plan = new Plan(options);
   }
 
   /**
@@ -135,7 +134,7 @@ export class Saga<Input = unknown, D = Databases> {
 
   /**
    * Starts the saga unless it exists, whatever its input is, and sends it a signal. Both happen at once, unless you pass
-   * the option `transaction`. Inside a transaction, a `strict` client refuses the call without that option.
+   * the option `transaction`. Inside a transaction, the call is refused without that option.
    */
   signalOrStart(
     key: SagaKey,
@@ -153,7 +152,7 @@ export class Saga<Input = unknown, D = Databases> {
       else await this.client.cluster.signal(checked(), null, options.signal);
       return this.handle(key);
     };
-    if (!transaction) return refusedAtOnce(this.client.runner, "signal") ?? send();
+    if (!transaction) return refusedAtOnce("signal") ?? send();
     return transaction.state?.reported(send()) ?? send();
   }
 
@@ -165,7 +164,7 @@ export class Saga<Input = unknown, D = Databases> {
     return new Schedules(this.client.cluster, this.kind).put(name, cron, options);
   }
 
-  /** Keeps a schedule from starting sagas. Those that it has started go on. It needs feature level 12. */
+  /** Keeps a schedule from starting sagas. Those that it has started go on. */
   pauseSchedule(name: string, options: Abortable = {}): Promise<Schedule> {
     return new Schedules(this.client.cluster, this.kind).setPaused(name, true, options);
   }
@@ -187,7 +186,7 @@ export class Saga<Input = unknown, D = Databases> {
 
   /**
    * Returns one page of the sagas of this kind, newest first, including those that have ended. After the last page, it
-   * returns none. It needs feature level 12.
+   * returns none.
    */
   find(options: FindOptions = {}): Promise<SagaDescription[]> {
     return find(this.client.cluster, this.kind, options);
@@ -204,7 +203,7 @@ export class Saga<Input = unknown, D = Databases> {
   async work(options: WorkOptions = {}): Promise<void> {
     checkOptions(options, "concurrency", "signal", "worker", "lease");
     const { kind, plan } = this;
-    const { cluster, registry } = this.client.runner;
+    const { registry } = this.client.runner;
     if (!plan.declaration.steps.length) throw new Malformed(`the saga ${kind} has no steps: declare them first`);
     for (const [name, { database }] of plan.code) {
       if (!database) continue;
@@ -212,7 +211,7 @@ export class Saga<Input = unknown, D = Databases> {
         throw new TypeError(`${name}: ${database} is not registered: add it to the option \`databases\` of the client`);
       }
       // It throws for an object of an unknown library.
-      registeredSource(registry[database], cluster.standIn !== undefined);
+      registeredSource(registry[database]);
     }
     plan.isSealed = true;
     const { runner } = this.client;

@@ -18,14 +18,13 @@ import "./workers.mjs";
 import "./local.mjs";
 import "./crashes.mjs";
 import "./outbox.mjs";
-import "./fake.mjs";
 import "./programs.mjs";
 import { isMysql } from "./server.mjs";
 
 // These need PostgreSQL, or use no database. In MySQL, the tests' user cannot create the relay's database.
 const NOT_WITH_MYSQL = [
   "patient.mjs", "relay.mjs", "paths.mjs", "tokens.mjs", "client.mjs", "busy.mjs", "prisma8.mjs", "engine.mjs",
-  "operations.mjs", "results.mjs",
+  "engine-sagas.mjs", "operations.mjs", "results.mjs",
 ];
 
 const here = new URL(".", import.meta.url);

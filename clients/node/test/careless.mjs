@@ -5,10 +5,9 @@ import { once } from "node:events";
 import { test } from "node:test";
 import mysql from "mysql2";
 import pg from "pg";
-import { managed, Unknown } from "triumvir";
+import { guarded, Unknown } from "triumvir";
 import {
   assertRows,
-  auditors,
   client,
   gate,
   ignore,
@@ -21,7 +20,6 @@ import {
   query,
   raise,
   settings,
-  triumvir,
   warnings,
 } from "./shop.mjs";
 import { withPool } from "./stacks.mjs";
@@ -33,15 +31,19 @@ function smallPool(test) {
   const options = settings("orders");
   const pool = isMysql ? mysql.createPool({ ...options, connectionLimit: 1 }) : new pg.Pool({ ...options, max: 1 });
   test.after(() => pool.end());
-  return managed(pool);
+  return guarded(pool);
 }
 
 withPool("careless code", (stack) => {
+  const { client: triumvir, databases } = stack;
+  const source = databases.orders;
+  /** A client that has this as its `orders`. */
+  const on = (orders) => client({ databases: { ...databases, orders } });
+
   test("release() does not take the connection from the block, and end() fails it", async () => {
-    const { source } = await stack.database("orders");
     const release = async (db) => {
       db.release();
-      (await checkOut(source)).release();
+      if (isMysql) source.releaseConnection(db.connection);
       await triumvir.independent(() => source.query("rollback"));
     };
     await stack.order(release).commits();
@@ -49,7 +51,6 @@ withPool("careless code", (stack) => {
   });
 
   test("a connection that the application has taken from a pool goes back after its block", async () => {
-    const { source } = await stack.database("orders");
     const [connection, order] = [await checkOut(source), stack.order()];
     const work = async (db) => {
       connection.release();
@@ -57,15 +58,15 @@ withPool("careless code", (stack) => {
       await db.query(insert(order.n));
       raise();
     };
-    await order.fails(OutOfStock, (t) => t.at("orders", connection, work));
+    await order.fails(OutOfStock, (t) => t.at("orders", work), on(connection));
     await order.commits();
   });
 
   test("an open transaction does not become part of a block", async () => {
     const [order, other] = [stack.order(), nextNumber()];
-    const connection = await checkOut((await stack.database("orders")).source);
+    const connection = await checkOut(source);
     for (const text of ["begin", insert(other)]) await connection.query(text);
-    await order.fails(mistake(/open transaction/), (t) => t.at("orders", connection, ignore));
+    await order.fails(mistake(/open transaction/), (t) => t.at("orders", ignore), on(connection));
     for (const text of ["commit", "begin", insert(other + 1)]) await connection.query(text);
     connection.release();
     await order.fails(mistake(/open transaction/));
@@ -93,7 +94,7 @@ withPool("careless code", (stack) => {
   });
 
   test("a lost connection does not end the process, and the work is retried", async (test) => {
-    const pool = managed(
+    const pool = guarded(
       isMysql ? mysql.createPool(settings("orders", "app")).promise() : new pg.Pool(settings("orders")),
     );
     test.after(() => pool.end());
@@ -106,7 +107,7 @@ withPool("careless code", (stack) => {
       await query("orders", isMysql ? `kill ${db.threadId}` : `select pg_terminate_backend(${db.processID})`);
       await closed;
     };
-    await triumvir.transact((t) => t.at("orders", pool, work));
+    await on(pool).transact((t) => t.at("orders", work));
     assert(calls > 1);
     await assertRows(n, [n], []);
   });
@@ -129,13 +130,13 @@ withPool("careless code", (stack) => {
 
   test("callbacks keep their own transaction, and get no other from a socket or a pool", async (test) => {
     const [pool, n, isOpen] = [smallPool(test), nextNumber(), gate()];
-    const chained = (number) =>
+    const chained = (db, number) =>
       new Promise((resolve, reject) => {
-        pool.query("select 1", () => pool.query(insert(number), (error) => (error ? reject(error) : resolve())));
+        db.query("select 1", () => pool.query(insert(number), (error) => (error ? reject(error) : resolve())));
       });
-    const waiting = isOpen.then(() => chained(n + 1));
-    const work = (t) => t.at("orders", pool, () => (isOpen.open(), chained(n))).then(() => raise());
-    await assert.rejects(triumvir.transact(work), OutOfStock);
+    const waiting = isOpen.then(() => chained(pool, n + 1));
+    const work = (t) => t.at("orders", (db) => (isOpen.open(), chained(db, n)));
+    await assert.rejects(on(pool).transact(work), mistake(/past that block's handle/));
     await waiting;
     await assertRows(n, [n + 1], []);
   });
@@ -147,7 +148,7 @@ withPool("careless code", (stack) => {
       const leave = () => ((task = hasEnded.then(() => triumvir.transact(work))), commits || raise());
       await triumvir.transact(leave).catch(ignore);
       hasEnded.open();
-      await (commits ? task : assert.rejects(task, mistake(/has ended/)));
+      await (commits ? task : assert.rejects(task, mistake(/another transaction/)));
       await assertRows(n, commits ? [n] : []);
     }
   });
@@ -157,8 +158,8 @@ withPool("careless code", (stack) => {
     const promised = pool.promise?.() ?? pool;
     await stack.order().commits();
     const taken = await checkOut(promised);
-    const work = (t) => (setImmediate(() => controller.abort()), t.at("orders", pool, ignore));
-    await assert.rejects(triumvir.transact(work, { signal: controller.signal }), { name: "AbortError" });
+    const work = (t) => (setImmediate(() => controller.abort()), t.at("orders", ignore));
+    await assert.rejects(on(pool).transact(work, { signal: controller.signal }), { name: "AbortError" });
     taken.release();
     await promised.query("select 1");
   });
@@ -181,21 +182,24 @@ withPool("careless code", (stack) => {
   });
 
   test("wrong arguments of `at`", async () => {
-    const { source } = await stack.database("orders");
+    const wrong = { ...databases, keys: source, promised: Promise.resolve(source) };
+    const own = client({ databases: { ...wrong, stock: isMysql ? new pg.Pool() : mysql.createPool({}) } });
     for (const [error, ...args] of [
-      [/managed/, "orders", auditors.orders, ignore],
-      [/no promise/, "orders", Promise.resolve(source), ignore],
+      [/takes no pool.*`databases`/, "orders", source, ignore],
+      [/no promise/, "promised", ignore],
       [/no function/, "orders", source],
-      [/the options are/, "orders", source, ignore, { onse: ["a", 1] }],
-      [/use `add`/, "keys", source, ignore],
-      [/of the kind/, "orders", managed(isMysql ? new pg.Pool() : mysql.createPool({})), ignore],
+      [/the options are/, "orders", ignore, { onse: ["a", 1] }],
+      [/use `add`/, "keys", ignore],
+      [/of the kind/, "stock", ignore],
     ]) {
       await assert.rejects(
-        triumvir.transact((t) => t.at(...args)),
+        own.transact((t) => t.at(...args)),
         error,
       );
     }
-    const twice = (t) => t.at("orders", source, (db) => t.at("stock", db, ignore));
+    const onHandle = (transaction, stock) =>
+      client({ databases: { stock } }).transact((t) => t.at("stock", ignore), { transaction });
+    const twice = (t) => t.at("orders", (db) => onHandle(t, db));
     await assert.rejects(triumvir.transact(twice), mistake(/same connection/));
   });
 
@@ -208,8 +212,7 @@ withPool("careless code", (stack) => {
 
   if (isMysql) {
     test("execute works, and what could leave the transaction is refused", async () => {
-      const { source } = await stack.database("orders");
-      await stack.order((db) => Promise.all([db, source].map((one) => one.execute("select ?", [1])))).commits();
+      await stack.order((db) => db.execute("select ?", [1])).commits();
       await stack.order((db) => db.prepare("select 1")).fails(mistake(/use `execute`/));
       for (const method of ["reset", "changeUser"]) await stack.order((db) => db[method]({})).fails(mistake(/reset/));
       for (const method of ["commit", "rollback"]) {
@@ -220,9 +223,9 @@ withPool("careless code", (stack) => {
     test("only MariaDB needs a new connection after a block", async (test) => {
       const connection = mysql.createConnection(settings("orders"));
       test.after(() => connection.destroy());
-      const use = () => triumvir.transact((t) => t.at("orders", connection, ignore).then(() => raise()));
-      await assert.rejects(use(), OutOfStock);
-      await assert.rejects(use(), isMariadb ? mistake(/use a pool/) : OutOfStock);
+      const use = () => on(connection).transact((t) => t.at("orders", ignore));
+      await use();
+      await (isMariadb ? assert.rejects(use(), mistake(/use a pool/)) : use());
     });
     return;
   }
@@ -258,21 +261,21 @@ withPool("careless code", (stack) => {
   test("work that may have committed by itself is never retried", async () => {
     let calls = 0;
     const order = stack.order((db) => (calls++, pg.Client.prototype.query.call(db, "rollback")));
-    await order.fails(mistake(/ROLLBACK/), order.work, client({ retryOn: () => calls < 2 }));
+    await order.fails(mistake(/ROLLBACK/), order.work, client({ databases, retryOn: () => calls < 2 }));
     assert.equal(calls, 1);
   });
 
   test("past the handle, the server refuses COMMIT and what follows a ROLLBACK", async (test) => {
     const [connection, order] = [new pg.Client(settings("orders")), stack.order()];
     const raw = connection.query.bind(connection);
-    await order.fails(mistake(/not connected/), (t) => t.at("orders", connection, ignore));
+    await order.fails(mistake(/not connected/), (t) => t.at("orders", ignore), on(connection));
     await connection.connect();
     test.after(() => connection.end());
     for (const end of ["commit", "rollback"]) {
       const work = async () => {
         for (const text of [insert(order.n), end, insert(order.n + 1)]) await raw(text).catch(ignore);
       };
-      await order.fails(mistake(/ROLLBACK/), (t) => t.at("orders", connection, work));
+      await order.fails(mistake(/ROLLBACK/), (t) => t.at("orders", work), on(connection));
     }
   });
 });

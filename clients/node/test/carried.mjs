@@ -92,11 +92,10 @@ describe("carried votes", { skip: !shop.canCarry && "the votes of this server ar
   });
 
   test("other transactions say why they take the usual way", async () => {
-    const { orders, stock } = plain.databases;
+    const { orders } = plain.databases;
     const reason = (way, own, work) => until(async () => way.test(await wayOf(await own.transact((t) => work(t).then(() => t.id)))));
     const start = (t) => plain.client.saga("carried").start(nextNumber(), null, { transaction: t });
     await takes(/starts or signals a saga/, plain.client, undefined, start);
-    await reason(/as its argument/, plain.client, (t) => t.at("orders", ignore).then(() => t.at("stock", stock, ignore)));
     await reason(/has a part/, client({ databases: { orders } }), async (t) => {
       t.add("stock", { prepared: true });
       await plain.client.independent(() => plain.client.join(t.id).at("stock", ignore));

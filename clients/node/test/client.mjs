@@ -88,7 +88,7 @@ test("mTLS", async (test) => {
   }
   const start = (name, patience) => {
     const options = { replicas, patience, credentials: name && join(cwd, name, "client-web") };
-    return client(options).transact(() => client(options).saga("order").start(1));
+    return client(options).transact((transaction) => client(options).saga("order").start(1, null, { transaction }));
   };
   await until(async () => {
     // It ends if its port is in use.

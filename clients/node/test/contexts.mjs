@@ -42,14 +42,14 @@ function queue() {
 }
 
 /** Runs `other` while a request that will fail holds the queue. Returns whether it has succeeded. */
-async function behindFailingRequest(at, other) {
+async function behindFailingRequest(other) {
   const [limit, holds, isQueued, hasEnded] = [queue(), gate(), gate(), gate()];
   const block = () =>
     limit(() => (holds.open(), isQueued))
       .then(() => hasEnded)
       .then(() => raise());
   const failing = assert.rejects(
-    plain.client.transact((t) => at(t, block)),
+    plain.client.transact((t) => t.at("orders", block)),
     OutOfStock,
   );
   await holds;
@@ -62,37 +62,39 @@ async function behindFailingRequest(at, other) {
   return hasSucceeded;
 }
 
-for (const [form, at] of Object.entries({
-  "a registered pool": (t, block) => t.at("orders", block),
-  "a guarded argument": (t, block) => t.at("orders", databases.orders, block),
-})) {
-  test(`with ${form}, a task from a shared queue is refused, or writes where it means to`, async () => {
-    const n = nextNumber();
-    const bystander = (limit) => limit(async () => databases.orders.query(insert(n)));
-    const nested = (limit) => limit(() => plain.client.transact((t) => plain.write(t, "stock", n)));
-    for (const other of [bystander, nested]) assert.equal(await behindFailingRequest(at, other), false);
-    await assertRows(n, []);
-    const withHandle = (limit) => plain.client.transact((t) => at(t, (db) => limit(() => db.query(insert(n)))));
-    const apart = (limit) => limit(AsyncResource.bind(() => databases.stock.query(insert(n))));
-    for (const other of [withHandle, apart]) assert.equal(await behindFailingRequest(at, other), true);
-    await assertRows(n, [n]);
-  });
-}
-
-test("with registered databases, a saga's start needs its transaction", async () => {
-  await assert.rejects(
-    plain.client.transact(() => plain.client.saga("implicit").start(1)),
-    mistake(/option `transaction`/),
-  );
+test("a task from a shared queue is refused, or writes where it means to", async () => {
+  const n = nextNumber();
+  const bystander = (limit) => limit(async () => databases.orders.query(insert(n)));
+  const nested = (limit) => limit(() => plain.client.transact((t) => plain.write(t, "stock", n)));
+  const withoutDatabases = (limit) => limit(() => triumvir.transact(ignore));
+  for (const other of [bystander, nested, withoutDatabases]) assert.equal(await behindFailingRequest(other), false);
+  await assertRows(n, []);
+  const withHandle = (limit) => plain.client.transact((t) => t.at("orders", (db) => limit(() => db.query(insert(n)))));
+  const apart = (limit) => limit(AsyncResource.bind(() => databases.stock.query(insert(n))));
+  for (const other of [withHandle, apart]) assert.equal(await behindFailingRequest(other), true);
+  await assertRows(n, [n]);
 });
 
-test("a nested call joins through another spelling and another copy, but not through another cluster", async (test) => {
+test("a saga's start needs its transaction", async () => {
+  for (const own of [plain.client, triumvir]) {
+    await assert.rejects(
+      own.transact(() => own.saga("implicit").start(1)),
+      mistake(/option `transaction`/),
+    );
+  }
+});
+
+test("a nested call needs its transaction through another spelling and another copy, but not in another cluster", async (test) => {
   const n = nextNumber();
-  const inner = (t) => t.at("stock", databases.stock, (db) => db.query(insert(n)));
+  const inner = (t) => plain.write(t, "stock", n);
   const replicas = cluster.replicas.map((one) => one.replace("127.0.0.1", "localhost"));
   for (const other of [client({ replicas }), new copy.Triumvir({ replicas: cluster.replicas })]) {
     await assert.rejects(
-      triumvir.transact(() => other.transact(inner).then(() => raise())),
+      plain.client.transact(() => other.transact(inner).catch(ignore)),
+      mistake(/option `transaction`/),
+    );
+    await assert.rejects(
+      plain.client.transact((transaction) => other.transact(inner, { transaction }).then(() => raise())),
       OutOfStock,
     );
     await assertRows(n, []);
@@ -100,7 +102,7 @@ test("a nested call joins through another spelling and another copy, but not thr
   test.after(otherCluster.stop);
   const foreign = client({ replicas: otherCluster.replicas });
   // A new cluster gets its id after a moment.
-  await until(() => triumvir.transact(async (outer) => (await foreign.transact((t) => t.id)) !== outer.id));
+  await until(() => triumvir.transact(async (outer) => (await foreign.transact((t) => t.id)) !== outer.id).catch(ignore));
 });
 
 test("an ESM bundle shares pools and classes with the package", async () => {

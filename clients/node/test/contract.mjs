@@ -27,14 +27,9 @@ import { withEach } from "./stacks.mjs";
 const DOWN = [503, { code: "TV0057", title: "down", retry: "same-request", applied: "not-applied" }];
 
 withEach("the contract", (stack) => {
-  const { run, client: triumvir, databases, isRegistered } = stack;
-  const withArguments = isRegistered ? ignore : test;
+  const { run, client: triumvir, databases } = stack;
   /** For the cases that no library has a share in. */
   const withPlainPool = stack.isPlain ? test : ignore;
-  /** How a call joins the transaction. */
-  const joining = (t) => (isRegistered ? { transaction: t } : {});
-  /** The arguments of a block that does nothing. */
-  const idleBlock = async () => (isRegistered ? [ignore] : [(await stack.database("orders")).source, ignore]);
   const behindGateway = (test, change, options) => anyBehindGateway(test, change, { databases, ...options });
   const swallowed = (db, text) => run(db, text).then(ignore, ignore);
 
@@ -75,14 +70,9 @@ withEach("the contract", (stack) => {
     await assertRows(other, stack.isSingle ? [] : [other], []);
   });
 
-  test("3: a query past the handle is refused, or with `managed` is part of the block", async () => {
+  test("3: a query past the handle is refused", async () => {
     const past = async (_, n) => stack.direct("orders", insert(n + 1));
-    if (isRegistered)
-      return stack.order((db, n) => past(db, n).catch(ignore)).fails(mistake(/past that block's handle/));
-    await stack.order((db, n) => past(db, n).then(() => raise())).fails(OutOfStock);
-    const { work, n } = stack.order(past);
-    await triumvir.transact(work);
-    await assertRows(n, [n, n + 1], [n]);
+    await stack.order((db, n) => past(db, n).catch(ignore)).fails(mistake(/past that block's handle/));
   });
 
   test("3: a query outside the block of its database is refused", async () => {
@@ -120,13 +110,9 @@ withEach("the contract", (stack) => {
   withPlainPool("8: a nested call joins, also through another client", async () => {
     const order = stack.order();
     await order.commits(async (t) => {
-      await client({ databases }).transact(order.work, joining(t));
+      await client({ databases }).transact(order.work, { transaction: t });
       if (order.calls === 1) throw new Conflict("the first attempt fails");
     });
-  });
-
-  withArguments("8: a second block at one database is refused", async () => {
-    await stack.order((_, n, t) => stack.write(t, "stock", n + 1)).fails(mistake(/one block/));
   });
 
   withPlainPool("8: an independent call commits", async () => {
@@ -144,15 +130,14 @@ withEach("the contract", (stack) => {
       block(t).then(() => stack.write(t, "stock", order.n)),
     );
     await order.fails(mistake(/nested/), (t) =>
-      triumvir.transact(() => raise(), joining(t)).catch(() => order.work(t)),
+      triumvir.transact(() => raise(), { transaction: t }).catch(() => order.work(t)),
     );
     await order.commits((t) => block(t, true).then(() => order.work(t)));
   });
 
   test("9: the error of a statement is caught", async () => {
     const order = stack.order((db, n) => swallowed(db, insert(n)));
-    // In MariaDB and MySQL, each statement has a savepoint of its own.
-    await (isMysql && !isRegistered ? order.commits() : order.fails(mistake(/statement in this block has failed/)));
+    await order.fails(mistake(/statement in this block has failed/));
     const withSavepoint = async (db, n) => {
       for (const text of ["savepoint s", insert(n + 1), insert(n), "rollback to savepoint s"])
         await swallowed(db, text);
@@ -183,10 +168,10 @@ withEach("the contract", (stack) => {
   });
 
   test("11: a forgotten await", async () => {
-    const [idle, order] = [await idleBlock(), stack.order()];
+    const order = stack.order();
     await order.fails(mistake(/ends before the block at orders/), async (t) => {
       await stack.write(t, "stock", order.n);
-      t.at("orders", ...idle);
+      stack.at(t, "orders", ignore);
     });
     const helper = async (db) => {
       for (;;) await run(db, "select 1");
@@ -236,8 +221,7 @@ withEach("the contract", (stack) => {
       assert.throws(() => triumvir.join(text), Malformed);
       await assert.rejects(triumvir.abort(text), Malformed);
     }
-    const idle = await idleBlock();
-    await stack.order().fails(Malformed, (t) => t.at("a'b", ...idle));
+    await stack.order().fails(Malformed, (t) => t.at("a'b", ignore));
     await stack.order(ignore, { isolation: "serializable; commit" }).fails(TypeError);
   });
 
@@ -272,7 +256,7 @@ withEach("the contract", (stack) => {
     await Promise.all(orders.map((order, i) => (i % 2 ? order.fails(OutOfStock) : order.commits())));
   });
 
-  test("16: a missing column is not retried, and NOWAIT is only in a block with an argument", async () => {
+  test("16: a missing column and NOWAIT are not retried", async () => {
     let calls = 0;
     await stack.order((db) => (calls++, run(db, "select no_column from t"))).fails(/no_column/);
     assert.equal(calls, 1);
@@ -281,9 +265,8 @@ withEach("the contract", (stack) => {
     const holder = await (auditors.orders.connect?.() ?? auditors.orders.getConnection());
     for (const text of [insert(row), "begin", lock]) await holder.query(text);
     const order = stack.order((db) => (order.calls === 1 ? run(db, lock) : holder.query("rollback")));
-    const end = isRegistered ? order.fails(saying(/lock/i)) : order.commits();
-    await end.finally(() => holder.query("rollback").then(() => holder.release()));
-    assert.equal(order.calls > 1, !isRegistered);
+    await order.fails(saying(/lock/i)).finally(() => holder.query("rollback").then(() => holder.release()));
+    assert.equal(order.calls, 1);
   });
 
   withPlainPool("17: a participant is down", async (test) => {
@@ -310,7 +293,7 @@ withEach("the contract", (stack) => {
     test("18: a deferred constraint gives the driver's error", async () => {
       await stack
         .order((db) => run(db, "insert into late values (1), (1)"))
-        .fails(isRegistered ? saying(/late_n_key/) : { code: "23505", table: "late" });
+        .fails(stack.isPlain || stack.isSingle ? { code: "23505", table: "late" } : saying(/late_n_key/));
     });
   }
 });

@@ -1,29 +1,24 @@
-// The package and a copy of the release ebf3a2f2 share their transactions in one process.
+// The package and a bundled copy of it share their transactions in one process.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { after, test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { drizzle as onMysql } from "drizzle-orm/mysql2";
 import { drizzle as onPg } from "drizzle-orm/node-postgres";
 import { build } from "esbuild";
 import * as main from "triumvir";
-import * as testing from "triumvir/testing";
 import * as shop from "./shop.mjs";
 
 const { assertRows, ending, ignore, insert, mistake, newPool, nextNumber, OutOfStock, raise } = shop;
 const [directory, cwd] = [await mkdtemp(`${tmpdir()}/triumvir-`), new URL("..", import.meta.url)];
 after(() => rm(directory, { recursive: true }));
-const outfile = `${directory}/released.mjs`;
-const archive = spawnSync("git", ["archive", "ebf3a2f2", "src", "tsconfig.json"], { cwd, maxBuffer: 1e8 });
-const skip = archive.status !== 0 && "this checkout lacks the history with ebf3a2f2";
-if (!skip) {
-  execFileSync("tar", ["-x"], { cwd: directory, input: archive.stdout });
-  const stdin = { contents: 'export * from "./src"; export * from "./src/testing"', resolveDir: directory };
-  await build({ stdin, outfile, bundle: true, format: "esm", platform: "node" });
-}
-const copies = { current: { ...main, ...testing }, released: skip || (await import(outfile)) };
+const outfile = `${directory}/bundled.mjs`;
+const stdin = { contents: 'export * from "triumvir"', resolveDir: fileURLToPath(cwd) };
+await build({ stdin, outfile, bundle: true, format: "esm", platform: "node" });
+const copies = { installed: main, bundled: await import(outfile) };
 
 const clientOf = (copy, databases) => new copy.Triumvir({ replicas: shop.cluster.replicas, databases, logger: { warn: ignore } });
 const write = (n) => (db) => db.query(insert(n)).then(ignore);
@@ -43,22 +38,22 @@ async function isAtomic(client, work) {
   await assertRows(n, [n]);
 }
 
-test("the package loads after the release", { skip }, () => {
+test("the package loads after the bundle", () => {
   execFileSync(process.execPath, ["-e", `import(${JSON.stringify(outfile)}).then(() => require("triumvir"))`], { cwd });
 });
 
-test("a transaction whose id the release hands out does not commit in one phase", { skip }, async (test) => {
+test("a transaction whose id the bundle hands out does not commit in one phase", async (test) => {
   const [databases, n] = [pools(test, main.guarded), nextNumber()];
-  const [first, second] = [shop.client({ databases, onePhase: true }), clientOf(copies.released, databases)];
+  const [first, second] = [shop.client({ databases, onePhase: true }), clientOf(copies.bundled, databases)];
   const work = (t) => t.at("orders", write(n)).then(() => t.id);
   assert.equal(await first.abort(await first.transact((transaction) => second.transact(work, { transaction }))), "committed");
   await assertRows(n, [n], []);
 });
 
-for (const [own, other] of [["current", "released"], ["released", "current"]]) {
+for (const [own, other] of [["installed", "bundled"], ["bundled", "installed"]]) {
   const [outer, inner] = [copies[own], copies[other]];
 
-  test(`the ${other} copy joins and guards a transaction of the ${own} one`, { skip }, async (test) => {
+  test(`the ${other} copy joins and guards a transaction of the ${own} one`, async (test) => {
     const databases = pools(test, inner.guarded);
     const [first, second] = [clientOf(outer, databases), clientOf(inner, databases)];
     await isAtomic(first, async (transaction, n) => {
@@ -72,31 +67,17 @@ for (const [own, other] of [["current", "released"], ["released", "current"]]) {
     await isAtomic(above, (t, n) => t.at("orders", (db) => db.execute(insert(n))).then(() => t.at("stock", write(n))));
   });
 
-  test(`the ${other} copy shares passed pools with the ${own} one`, { skip }, async (test) => {
-    const { orders, stock } = pools(test, inner.managed);
-    const above = (shop.isMysql ? onMysql : onPg)({ client: pools(test, outer.guarded).stock });
-    for (const [database, work] of [[stock, write], [above, (n) => (db) => db.execute(insert(n))]]) {
-      await isAtomic(clientOf(outer), async (transaction, n) => {
-        await transaction.at("orders", orders, () => orders.query(insert(n)));
-        await clientOf(inner).transact((t) => t.at("stock", database, work(n)));
-      });
-    }
-  });
-
-  for (const fake of [undefined, own, other]) {
-    test(`the ${other} copy starts a saga with the ${own} one, with ${fake ? `the ${fake}` : "no"} fake`, { skip }, async (test) => {
-      const [started, n, databases] = [copies[fake]?.Fake.start(), nextNumber(), pools(test, outer.guarded)];
-      const first = clientOf(outer, databases);
-      const saga = clientOf(inner, databases).saga(`copies-${n}`).wait("go");
-      saga.step("write", (transaction) => first.transact((t) => t.at("stock", write(n)), { transaction }));
-      shop.working(test, saga);
-      test.after(() => started?.stop());
-      await first.transact(async (transaction) => {
-        await transaction.at("orders", write(n), { once: ["copies", n] });
-        await (await saga.start(1, null, { transaction })).signal("go", null, { transaction });
-      });
-      assert.equal(await ending(saga.handle(1)), "done");
-      await assertRows(n, [n]);
+  test(`the ${other} copy starts a saga with the ${own} one`, async (test) => {
+    const [n, databases] = [nextNumber(), pools(test, outer.guarded)];
+    const first = clientOf(outer, databases);
+    const saga = clientOf(inner, databases).saga(`copies-${n}`).wait("go");
+    saga.step("write", (transaction) => first.transact((t) => t.at("stock", write(n)), { transaction }));
+    shop.working(test, saga);
+    await first.transact(async (transaction) => {
+      await transaction.at("orders", write(n), { once: ["copies", n] });
+      await (await saga.start(1, null, { transaction })).signal("go", null, { transaction });
     });
-  }
+    assert.equal(await ending(saga.handle(1)), "done");
+    await assertRows(n, [n]);
+  });
 }

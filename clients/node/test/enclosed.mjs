@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import knex from "knex";
-import { AlreadyDone, guarded, managed, Refused } from "triumvir";
+import { AlreadyDone, guarded, Refused } from "triumvir";
 import { url } from "./server.mjs";
 import * as shop from "./shop.mjs";
 
@@ -45,19 +45,17 @@ test("transactions inside a test's own are savepoints, and the engine gets the r
   await assertRows(n, [n], []);
 });
 
-test("a passed pool and an isolation level work inside a test's transaction", async (test) => {
-  const { server, client, orders, outer, has } = await begun(test, { alias: url("orders") });
-  const [other, routed, numbers] = [shop.client(), managed(newPool("orders", "app")), []];
-  test.after(() => routed.end());
-  const write = (t, n, name = "orders", database = orders) => t.at(name, database, (db) => db.query(insert(n)).then(ignore));
+test("another name, another client and an isolation level work inside a test's transaction", async (test) => {
+  const { server, orders, outer, has } = await begun(test, { alias: url("orders") });
+  const [client, other] = [{ orders, alias: orders }, { orders: outer, alias: orders }].map((databases) => shop.client({ databases }));
+  const numbers = [];
+  const write = (t, n, name = "orders") => t.at(name, (db) => db.query(insert(n)).then(ignore));
   const isolated = (n) => (db) => db.query("set transaction isolation level serializable").then(() => db.query(insert(n)));
-  server.attach(other);
+  for (const one of [client, other]) server.attach(one);
   for (const work of [
     write,
     (t, n) => write(t, n, "alias"),
-    (t, n) => t.at("orders", routed, () => routed.query(insert(n))),
-    (t, n) => t.at("orders", orders, isolated(n), isMysql ? { isolation: "serializable" } : {}),
-    (t, n) => write(t, n, "orders", outer),
+    (t, n) => t.at("orders", isolated(n), isMysql ? { isolation: "serializable" } : {}),
   ]) {
     for (const one of [client, other]) {
       const n = nextNumber();
@@ -69,7 +67,7 @@ test("a passed pool and an isolation level work inside a test's transaction", as
   }
   const n = nextNumber();
   await assert.rejects(write(client.join(await client.transact((t) => t.id)), n), mistake(/`join`/));
-  const saga = client.saga("passed").step("write", (step) => write(step, n));
+  const saga = client.saga("enclosed").step("write", (step) => write(step, n));
   server.work(saga);
   assert.deepEqual([await shop.ending(saga.start(1)), await has(n)], ["done", true]);
   await server.stop();

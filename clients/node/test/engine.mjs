@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Unavailable } from "triumvir";
 import { TestServer } from "triumvir/testing";
-import { fakeFor, ignore, mistake, newClient, raise, serverFor, setEnvironment } from "./helpers.mjs";
+import { ignore, mistake, newClient, raise, serverFor, setEnvironment } from "./helpers.mjs";
 
 const DAY = 86_400_000;
 
@@ -50,8 +50,6 @@ test("a client is attached to one server at a time, and a worker's mistake is re
   second.attach(client);
   await client.saga("empty").start(1);
   await assert.rejects(second.advance(-1), TypeError);
-  assert.throws(() => fakeFor(test).advance(0, { kinds: [] }), /TestServer/);
-  assert.throws(() => second.attach(client), /the fake replaces/);
   await second.stop();
   await assert.rejects(second.advance(0), Unavailable);
 });
@@ -62,8 +60,8 @@ test("a server that does not start says why", async (test) => {
   await assert.rejects(TestServer.start(), /does not start.*ENOENT/);
 });
 
-test("an attached client stays strict", async (test) => {
-  const [server, client] = [await serverFor(test), newClient({ strict: true })];
+test("an attached client sends nothing past its transaction", async (test) => {
+  const [server, client] = [await serverFor(test), newClient()];
   server.attach(client);
   const saga = await client.saga("order").start(1);
   await assert.rejects(client.transact(() => saga.cancel()), mistake(/would be sent at once/));

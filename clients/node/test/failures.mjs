@@ -92,7 +92,7 @@ test("a lock timeout is retried", async () => {
 
 test("the application's own REPLICAS and CREDENTIALS are ignored", async (test) => {
   const secret = '{"key":"made-up-secret"}';
-  setEnvironment(test, { REPLICAS: "a:b", CREDENTIALS: secret, TRIUMVIR_REPLICAS: cluster.replicas.join() });
+  setEnvironment(test, { REPLICAS: "127.0.0.1:1", CREDENTIALS: secret, TRIUMVIR_REPLICAS: cluster.replicas.join() });
   await client({ replicas: undefined }).transact(() => 1);
 });
 

@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Triumvir } from "triumvir";
-import { Fake, TestServer } from "triumvir/testing";
+import { TestServer } from "triumvir/testing";
 
 export const warnings = [];
 const logger = { warn: (message) => warnings.push(message) };
@@ -84,12 +84,6 @@ export async function serve(test, handle) {
   await once(server, "listening");
   test.after(() => server.close().closeAllConnections());
   return `127.0.0.1:${server.address().port}`;
-}
-
-export function fakeFor(test) {
-  const fake = Fake.start();
-  test.after(() => fake.stop());
-  return fake;
 }
 
 export async function serverFor(test, participants) {

@@ -5,7 +5,6 @@ import { after, describe, test } from "node:test";
 import mysql from "mysql2/promise";
 import pg from "pg";
 import { Later, Refused } from "triumvir";
-import { RELEASED_MARKERS } from "../dist/cluster/released.js";
 import { guarded, LIBRARIES } from "./libraries.mjs";
 import * as shop from "./shop.mjs";
 
@@ -140,23 +139,19 @@ describe("local steps", () => {
       assert.equal(took_effect, true);
     });
 
-    test("the cluster hands out the SQL once, and an older one gets the package's copy", async (test) => {
-      for (const [feature_level, step] of [[11, "handed"], [10, "write"]]) {
-        const asked = [];
-        const change = async (last, forward) => {
-          const [status, answer] = await forward();
-          for (const attempt of [answer, answer.next]) if (attempt?.saga) attempt.feature_level = feature_level;
-          if (last !== "markers") return [status, answer];
-          asked.push(answer);
-          return [status, JSON.parse(JSON.stringify(answer).replaceAll("{step}", "'handed'"))];
-        };
-        const saga = (await behindGateway(test, change, { databases })).saga(`sql-${step}`);
-        const stop = working(test, saga.local("write", "own", ignore, ONCE));
-        await Promise.all([1, 2].map((key) => ending(saga.start(key))));
-        await stop();
-        assert.equal(await count(`kind = 'sql-${step}' and step = '${step}'`), 2);
-        assert.deepEqual(asked, feature_level === 11 ? [RELEASED_MARKERS] : []);
-      }
+    test("the cluster hands out the SQL once", async (test) => {
+      let asked = 0;
+      const change = async (last, forward) => {
+        const [status, answer] = await forward();
+        if (last !== "markers") return [status, answer];
+        asked++;
+        return [status, JSON.parse(JSON.stringify(answer).replaceAll("{step}", "'handed'"))];
+      };
+      const saga = (await behindGateway(test, change, { databases })).saga("sql");
+      const stop = working(test, saga.local("write", "own", ignore, ONCE));
+      await Promise.all([1, 2].map((key) => ending(saga.start(key))));
+      await stop();
+      assert.deepEqual([await count("kind = 'sql' and step = 'handed'"), asked], [2, 1]);
     });
 
     test("careless functions commit nothing", async (test) => {
@@ -165,7 +160,6 @@ describe("local steps", () => {
         ignored: [(_, db) => db.query("select * from nothing").catch(ignore), /has failed, and the program went on/],
         stray: [() => own.query("select 1"), /would commit by itself/],
         other: [(step) => step.at("stock", ignore).catch(ignore), /works only at own, and cannot enter stock/],
-        pool: [(step) => step.at("own", own, ignore), /cannot give `at` a pool/],
         add: [(step) => step.add("keys", { operations: [] }), /cannot add a part/],
         publish: [(step) => step.add("events", { publish: [{ to: "a", data: 1 }] }), /give its handle to `outbox`/],
         start: [(step) => local.saga("inner").start(1, 1, { transaction: step }), /cannot start a saga/],

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { AlreadyDone } from "triumvir";
-import { assertRows, ignore, nextNumber, OutOfStock, query, raise, triumvir } from "./shop.mjs";
+import { assertRows, ignore, nextNumber, OutOfStock, query, raise } from "./shop.mjs";
 import { withEach, withPool } from "./stacks.mjs";
 
 function delivery(stack, id, n = nextNumber()) {
@@ -12,6 +12,8 @@ function delivery(stack, id, n = nextNumber()) {
 withPool(
   "once",
   (stack) => {
+    const { client: triumvir } = stack;
+
     test("of concurrent deliveries, one commits. The first creates the table", async () => {
       const n = nextNumber();
       const deliver = () =>

@@ -101,7 +101,7 @@ describe("one-phase commits", () => {
 
   test("what the cluster must know goes through it", async (test) => {
     const databases = await both(test);
-    const [own, passed] = [withCluster(databases), await opened(test, "stock")];
+    const own = withCluster(databases);
     const saga = own.saga(`one-phase-${nextNumber()}`).wait("go");
     working(test, saga);
     const second = (n) => `with w as (${insert(n)} returning n) select n from w`;
@@ -112,7 +112,6 @@ describe("one-phase commits", () => {
       "a part": (t, n) => t.add("keys", { operations: [{ put: { key: `one-phase-${n}`, value: "1" } }] }),
       "a start": (transaction) => saga.start(1, null, { transaction }),
       "a signal": (transaction) => saga.handle(1).signal("go", null, { transaction }),
-      "a passed pool": (t) => t.at("stock", passed, read),
       ...(isMysql
         ? { "a second database": (t) => t.at("stock", read) }
         : {
@@ -169,16 +168,15 @@ describe("one-phase commits", () => {
 
   test("an id from a wrong clock is replaced before anything is prepared", async (test) => {
     const [databases, { now }] = [await both(test), Date];
-    const passed = await opened(test, "stock");
     const mocked = test.mock.method(Date, "now");
-    for (const [skew, second] of [[600_000, []], [-600_000, [passed]]]) {
+    for (const skew of [600_000, -600_000]) {
       mocked.mock.mockImplementation(() => now() + skew);
       const [n, from] = [nextNumber(), warnings.length];
       let calls = 0;
       await assertThroughCluster(withCluster(databases), async (t) => {
         if (calls++) assert(t.firstAttempt <= t.id, "the first attempt is in the future");
         await t.at("orders", write(n));
-        await t.at("stock", ...second, write(n));
+        await t.at("stock", write(n));
       });
       assert.equal(calls, 2);
       assert(warnings.slice(from).some((line) => /differs from the cluster's by \d+ seconds/.test(line)));

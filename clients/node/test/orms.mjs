@@ -5,8 +5,6 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { eq, sql } from "drizzle-orm";
-import mysql from "mysql2";
-import pg from "pg";
 import { guarded } from "triumvir";
 import { drizzle, table } from "./libraries.mjs";
 import {
@@ -23,8 +21,6 @@ import {
   query,
   raise,
   saying,
-  settings,
-  triumvir,
 } from "./shop.mjs";
 import { registered } from "./stacks.mjs";
 
@@ -180,9 +176,8 @@ test("Kysely: a version without `getExecutor` is refused", async () => {
   await assert.rejects(atOrders({ client: client({ databases: { orders } }) }, ignore), /version of Kysely/);
 });
 
-test("Drizzle as the argument of a block: the handle works in any context, and takes no other query", async (test) => {
-  const [n, db, elsewhere] = [nextNumber(), guarded(drizzle(newPool("orders"))), AsyncLocalStorage.snapshot()];
-  test.after(() => db.$client.end());
+test("Drizzle: the handle works in any context, and takes no other query", async (test) => {
+  const [n, db, elsewhere] = [nextNumber(), Drizzle.databases.orders, AsyncLocalStorage.snapshot()];
   const mine = (handle) => handle.select().from(table).where(eq(table.n, n));
   const work = async (handle) => {
     await elsewhere(async () => handle.transaction((tx) => tx.insert(table).values({ n })));
@@ -191,27 +186,23 @@ test("Drizzle as the argument of a block: the handle works in any context, and t
     assert.deepEqual(await elsewhere(async () => await mine(db)), []);
     if (isMysql) for await (const row of mine(handle).iterator()) assert.deepEqual(row, { n });
   };
-  await triumvir.transact((t) => t.at("orders", db, work));
+  await atOrders(Drizzle, work);
   await assertRows(n, [n], []);
   const stray = (handle) => handle.transaction(() => db.insert(table).values({ n: n + 1 }));
-  await assert.rejects(
-    triumvir.transact((t) => t.at("orders", db, stray)),
-    saying(/past that block's/),
-  );
+  await assert.rejects(atOrders(Drizzle, stray), saying(/past that block's/));
 });
 
-test("Drizzle as the argument of a block, on one connection and with a schema", async (test) => {
-  const [n, elsewhere, given] = [nextNumber(), AsyncLocalStorage.snapshot(), settings("orders")];
-  const connection = isMysql ? mysql.createConnection(given) : await new pg.Client(given).connect();
-  test.after(() => (isMysql ? connection.destroy() : connection.end()));
-  const db = drizzle(connection, { schema: { table }, mode: "planetscale" });
+test("Drizzle with a schema", async (test) => {
+  const [n, elsewhere] = [nextNumber(), AsyncLocalStorage.snapshot()];
+  const orders = guarded(drizzle(newPool("orders"), { schema: { table }, mode: "planetscale" }));
+  test.after(() => orders.$client.end());
   const work = async (handle) => {
     await handle.transaction((tx) => tx.execute(insert(n)));
     await assert.rejects(handle.transaction((tx) => tx.execute(insert(n + 1)).then(() => tx.rollback())), /Rollback/);
     assert.equal(await handle.$count(table, eq(table.n, n)), 1);
     return handle.query.table.findFirst({ where: eq(table.n, n) });
   };
-  assert.deepEqual(await triumvir.transact((t) => t.at("orders", db, (handle) => elsewhere(work, handle))), { n });
+  assert.deepEqual(await atOrders({ client: client({ databases: { orders } }) }, (handle) => elsewhere(work, handle)), { n });
   await assertRows(n, [n], []);
 });
 

@@ -4,13 +4,12 @@ import { outbox } from "triumvir";
 
 const HOSTILE = "'); drop table t; -- \\' \" ? ?? $1 $$ :x @y %s <é> 😀 \0";
 const TEXT = JSON.stringify(HOSTILE);
-export const INPUT = ["18446744073709551616", HOSTILE];
+const INPUT = ["18446744073709551616", HOSTILE];
 export const THREE = [
   ["events", `{"publish":[{"to":"orders","key":"4'2","data":${TEXT}},{"to":"raw","base64":"AP8="}]}`],
   ["saga.order", `{"start":{"key":"a/'b","input":${JSON.stringify(INPUT)}}}`],
   ["saga.order", `{"signal":{"key":"a/'b","name":"paid","value":null}}`],
 ];
-export const RELAYED = THREE.map(([at, part]) => ({ at, ...JSON.parse(part) }));
 
 export async function writeThree(db) {
   const own = outbox(db);

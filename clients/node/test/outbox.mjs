@@ -3,11 +3,11 @@ import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import mysql from "mysql2/promise";
 import { Malformed, outbox, Refused } from "triumvir";
-import { INPUT, RELAYED, THREE, writeThree } from "./outbox-rows.mjs";
+import { THREE, writeThree } from "./outbox-rows.mjs";
 import * as shop from "./shop.mjs";
 import { plain, registered, withEach, withRegistered } from "./stacks.mjs";
 
-const { auditors, client, ending, fakeFor, ignore, isMysql, nextNumber, OutOfStock, query, raise, until, working } = shop;
+const { auditors, client, ending, ignore, isMysql, nextNumber, OutOfStock, query, raise, until, working } = shop;
 
 const COLUMNS = isMysql
   ? "(id bigint auto_increment primary key, at varchar(200) not null, part longtext not null) charset utf8mb4"
@@ -67,15 +67,6 @@ withRegistered("the outbox", (stack, name) => {
     for (const end of ["undone", "done"]) assert.equal(await ending(saga.start(end)), end);
     assert.deepEqual(await takeRows(), THREE);
   });
-
-  test("is relayed by the fake", async (test) => {
-    const [fake, own] = [fakeFor(test), await stack.library.open("orders", "app")];
-    test.after(() => stack.library.close(own));
-    await ordinary(name, writeThree);
-    assert.deepEqual(fake.relayed, []);
-    await fake.relay(own);
-    assert.deepEqual([fake.relayed, [...fake.started], await takeRows()], [RELAYED, [["order/a/'b", INPUT]], []]);
-  });
 });
 
 describe("the outbox", () => {
@@ -111,6 +102,7 @@ describe("the outbox", () => {
       [() => own.signal("order", 1, '","key":"2'), Malformed, /name has/],
       [() => own.signal("order", 1, "paid", "a".repeat(16_383)), Malformed, /16385 bytes/],
       [() => outbox().start("order", 1), TypeError, /needs a connection/],
+      [() => outbox(Promise.resolve()).start("order", 1), TypeError, /no promise/],
       [() => outbox({ query: ignore }).start("order", 1), TypeError, /needs a connection/],
       [() => outbox(registered.Sequelize.databases.orders).start("order", 1), TypeError, /Sequelize's transaction/],
     ]) {
@@ -131,12 +123,6 @@ describe("the outbox", () => {
       );
     }
     assert.deepEqual(await takeRows(), []);
-  });
-
-  test("keeps a row that the fake cannot deliver", async (test) => {
-    await own.signal("order", "other", "paid");
-    await assert.rejects(fakeFor(test).relay(auditors.orders), /no saga/);
-    assert.equal((await takeRows()).length, 1);
   });
 });
 
@@ -200,19 +186,6 @@ withRegistered("a row with a time", (stack, name) => {
     if (!isMysql) return;
     const tooLate = (db) => outbox(db, { notBefore: new Date(2 ** 31 * 1000) }).start("order", 1);
     await assert.rejects(ordinary(name, tooLate), /at most 2038/);
-  });
-
-  test("is not relayed early by the fake", async (test) => {
-    await addTimes(test);
-    const [fake, own] = [fakeFor(test), await stack.library.open("orders", "app")];
-    test.after(() => stack.library.close(own));
-    await outbox(auditors.orders, { notBefore: new Date(Date.now() + 7_200_000) }).start("order", "later");
-    await outbox(auditors.orders).start("order", "now");
-    for (const keys of [["order/now"], ["order/now", "order/later"]]) {
-      await fake.advance(3_600_000);
-      await fake.relay(own);
-      assert.deepEqual([...fake.started.keys()], keys);
-    }
   });
 });
 

@@ -1,17 +1,16 @@
-// Branches, timers, queues, children, heartbeats, schedules and history. The cluster and the fake run the same tests.
+// Branches, timers, queues, children, heartbeats, schedules and history.
 
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { Later, Refused } from "triumvir";
+import { Refused } from "triumvir";
 import { declareCalls } from "./paths/calls.mjs";
 import { declareCourses } from "./paths/courses.mjs";
 import { declareStrict } from "./paths/strict.mjs";
-import { awaitHeartbeats, enter, HOUR, kind, queued, results } from "./paths/world.mjs";
+import { awaitHeartbeats, HOUR, kind, queued, results } from "./paths/world.mjs";
 import * as shop from "./shop.mjs";
 
 const { described, ending, gate, ignore, raise, until, workersStopped, working } = shop;
-enter({ replicas: shop.cluster.replicas });
 
 describe("paths in a cluster", { concurrency: true }, () => {
   after(workersStopped);
@@ -71,37 +70,6 @@ describe("paths behind a gateway", { concurrency: true }, () => {
     await own.saga("paths-spared").handle(key).cancel();
     await Promise.all(sent);
     assert.equal((await succeeded()).cause ?? null, null);
-  });
-
-  test("an attempt of an older cluster can use none of this", async (test) => {
-    const own = await shop.behindGateway(test, async (_, forward) => {
-      const [status, answer] = await forward();
-      return [status, answer.saga ? { ...answer, visit: undefined, feature_level: undefined } : { ...answer, next: undefined }];
-    });
-    const uses = {
-      goTo: (call) => call.goTo("use"),
-      child: (call) => call.startChild("a", 1),
-      later: () => raise(new Later(1)),
-      heartbeat: (call) => call.heartbeat(),
-    };
-    const saga = own.saga("paths-old").call("use", (call) => uses[call.sagaKey](call), { pause: HOUR });
-    const stop = working(test, saga);
-    for (const key of Object.keys(uses)) {
-      const handle = await kind("old").start(key);
-      assert.match((await described(handle, ({ error }) => error)).error, /needs feature level 9/);
-    }
-    await stop();
-  });
-
-  test("the refusals of older replicas name the feature level", async (test) => {
-    const own = await shop.behindGateway(test, (_last, _forward, { url }) => {
-      const detail = url.includes("/claims/") ? "unknown field `at_once`, expected `steps`" : `${url} does not exist`;
-      return [400, { retry: "no", code: "TV0012", detail }];
-    });
-    const saga = own.saga("a", { atOnce: 1 }).call("a", ignore);
-    for (const use of [() => saga.work(), () => saga.schedules(), () => saga.signalOrStart(1, "a")]) {
-      await assert.rejects(use, /needs feature level 9/);
-    }
   });
 
   test("a step does not commit while its signal is in doubt", async (test) => {

@@ -18,7 +18,7 @@ async function freeAddresses() {
   return servers.map((server) => [`127.0.0.1:${server.address().port}`, server.close()][0]);
 }
 
-test("a step that prepares, and then outlasts `orphan_after`, commits", async (test) => {
+test("a step whose work is prepared, and which then outlasts `orphan_after`, commits", async (test) => {
   const name = `patient_${process.pid}`;
   await query("orders", `create database ${name}`);
   const [pool, data, [grpc, http]] = [
@@ -38,11 +38,12 @@ test("a step that prepares, and then outlasts `orphan_after`, commits", async (t
     () => (replica.kill("SIGKILL"), exit.then(() => Promise.all([pool.end(), rm(data, { recursive: true })]))),
   );
 
-  const own = client({ replicas: [http] });
-  const write = (t, n) => t.at("slow", pool, (db) => db.query(insert(n)));
+  const own = client({ replicas: [http], databases: { slow: pool } });
+  const write = (t, n) => t.at("slow", (db) => db.query(insert(n)));
   await until(() => (assert.equal(replica.exitCode, null), own.begin((t) => write(t, 0)).catch(() => false)));
   const slow = async (step) => {
-    await write(step, 1);
+    step.add("slow", { prepared: true });
+    await own.independent(() => write(own.join(step.id), 1));
     // Work that is prepared later, and belongs to no step, is rolled back meanwhile.
     const id = await own.independent(() => own.transact((t) => t.id));
     await own.independent(() => write(own.join(id), 2));

@@ -92,15 +92,7 @@ withRegistered("registered databases", (stack) => {
     const sees = async (db) =>
       assert.equal(await stack.value(run(db, `select count(*)::int from t where n = ${n}`)), "1");
     const [hasWritten, mayCommit] = [gate(), gate()];
-    // This form is not prompt, so a slow machine does not abort it.
-    const writer = plain.client.transact((t) =>
-      t.at("orders", plain.databases.orders, (db) =>
-        db
-          .query(insert(n))
-          .then(hasWritten.open)
-          .then(() => mayCommit),
-      ),
-    );
+    const writer = plain.client.transact((t) => plain.write(t, "orders", n).then(hasWritten.open).then(() => mayCommit));
     await hasWritten;
     const isolation = "repeatable read";
     const reader = triumvir.transact((t) =>
@@ -149,7 +141,7 @@ test("wrong uses of registered databases", async () => {
   assert.throws(() => new Triumvir({ databases: { orders: "postgres://localhost" } }), TypeError);
   await fails((t) => t.at("other", ignore), /not registered/);
   await fails((t) => t.at("orders", () => t.at("orders", ignore, { isolation: "serializable" })), mistake(/isolation/));
-  await fails((t) => t.at("orders", () => t.at("orders", databases.orders, ignore)), mistake(/already has its part/));
+  await fails((t) => t.at("orders", () => t.add("orders", { sql: [] })), mistake(/already has its part/));
   const higher = (db) => db.query("select 1").then(() => db.query("start transaction isolation level serializable"));
   await fails((t) => t.at("orders", higher), mistake(/higher isolation/));
   const elsewhere = (t) =>
@@ -175,7 +167,7 @@ test("what is left over from a savepoint that was rolled back is refused", async
   await assert.rejects(triumvir.transact(work), mistake(/after its block or inner/));
 });
 
-test("both forms share a transaction, and only registered work is prompt", async (test) => {
+test("the work of a service that joins is not prompt, and that of its caller is", async (test) => {
   let seen;
   const prepared = isMysql
     ? "select concat(participant, '|') as name from triumvir_branch where txn = "
@@ -200,7 +192,8 @@ test("both forms share a transaction, and only registered work is prompt", async
     [n, seen] = [nextNumber(), undefined];
     await watched.transact(async (t) => {
       await plain.write(t, "orders", n);
-      await t.at("stock", databases.stock, (db) => db.query(insert(n)));
+      t.add("stock", { prepared: true });
+      await triumvir.independent(() => plain.write(triumvir.join(t.id), "stock", n));
     });
   }
   assert.deepEqual(

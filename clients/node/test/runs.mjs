@@ -211,28 +211,19 @@ describe("runs of local steps", () => {
     });
   });
 
-  test("a claim asks for a run only while the cluster is known to have them", async (test) => {
-    let [level, isRefusing] = [14, false];
+  test("a claim asks for a run only if the plan has local steps", async (test) => {
     const asked = [];
-    const change = async (last, forward, _, body) => {
+    const change = (last, forward, _, body) => {
       const claim = last === "commit" ? JSON.parse(body).step?.next : last.includes("?wait=") && body && JSON.parse(body);
       if (claim) asked.push(Boolean(claim.ahead));
-      if (claim?.ahead && isRefusing) return [400, { retry: "no", code: "TV0012", detail: "unknown field `ahead`" }];
-      const [status, answer] = await forward();
-      for (const attempt of [answer, answer.next]) if (attempt?.saga) attempt.feature_level = level;
-      return [status, answer];
+      return forward();
     };
     const gated = await behindGateway(test, change, { databases });
     const { saga, start } = chain(gated);
     const stop = working(test, saga, { concurrency: 1 });
     await (await start()).ends("done", 3);
-    assert(asked.length && !asked.includes(true));
-    level = 15;
-    await (await start()).ends("done", 3);
-    assert.equal(asked.at(-1), true);
-    isRefusing = true;
-    await until(() => !asked.at(-1));
     await stop();
+    assert(asked.length && !asked.includes(false));
 
     asked.length = 0;
     const calls = gated.saga("run-calls").call("a", ignore).call("b", ignore);

@@ -1,4 +1,4 @@
-// What a block does to the session of its connection, if that is its argument.
+// What a block does to the session of its connection.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,9 +9,9 @@ import mysql from "mysql2";
 import pg from "pg";
 import postgres3 from "postgres3";
 import { guarded } from "triumvir";
-import { ending, saying, until, working } from "./helpers.mjs";
+import { ending, OutOfStock, raise, saying, until, working } from "./helpers.mjs";
 import { guarded as guardedLibrary, LIBRARIES, openAll } from "./libraries.mjs";
-import { assertRows, behindGateway, client, DATABASES, ignore, insert, isMysql, mistake, newPool, nextNumber, triumvir } from "./shop.mjs";
+import { assertRows, behindGateway, client, DATABASES, ignore, insert, isMysql, mistake, newPool, nextNumber } from "./shop.mjs";
 import { settings } from "./server.mjs";
 import { plain } from "./stacks.mjs";
 
@@ -19,6 +19,11 @@ function onePool(test, name = "orders") {
   const pool = guarded(newPool(name, undefined, 1));
   test.after(() => pool.end());
   return pool;
+}
+
+/** Runs a transaction with one block. */
+function blockOn(orders, work, options) {
+  return client({ databases: { orders } }).transact((t) => t.at("orders", work, options));
 }
 
 if (isMysql) {
@@ -29,7 +34,7 @@ if (isMysql) {
         const done = (error, rows) => (error ? reject(error) : resolve(rows));
         db.query(Object.freeze(mysql.createQuery({ sql: "select ?", rowsAsArray: true }, ["book"], done)));
       });
-    assert.deepEqual(await triumvir.transact((t) => t.at("orders", pool, work)), [["book"]]);
+    assert.deepEqual(await blockOn(pool, work), [["book"]]);
   });
 }
 
@@ -41,7 +46,7 @@ if (!isMysql) {
       await single.connect();
       test.after(() => single.end());
       if (hasOwn) await single.query(`set ${name} = off`);
-      await triumvir.transact((t) => t.at("orders", single, (db) => db.query(insert(nextNumber()))));
+      await blockOn(single, (db) => db.query(insert(nextNumber())));
       const { rows } = await single.query("select setting, source from pg_settings where name = $1", [name]);
       assert.deepEqual(rows, [{ setting: "off", source: hasOwn ? "session" : "default" }]);
     }
@@ -55,7 +60,7 @@ test("a connection to a read-only server does not stay in the pool", async (test
     ? ["signal sqlstate 'HY000' set mysql_errno = 1290", "select connection_id()"]
     : ["do $$begin raise sqlstate '25006'; end$$", "select pg_backend_pid()"];
   const before = await plain.value(pool.query(session));
-  const failed = triumvir.transact((t) => t.at("orders", pool, (db) => db.query(write)));
+  const failed = blockOn(pool, (db) => db.query(write));
   await assert.rejects(failed, isMysql ? { errno: 1290 } : { code: "25006" });
   assert.notEqual(await plain.value(pool.query(session)), before);
 });
@@ -144,16 +149,14 @@ test("a SET does not stay in the pool", async (test) => {
     ? ["set time_zone = '+03:21'", "select @@time_zone"]
     : ["select 1; SET search_path = other", "show search_path"];
   const before = await plain.value(pool.query(show));
-  const inside = await triumvir.transact((t) =>
-    t.at("orders", pool, (db) => db.query(set).then(() => plain.value(db.query(show)))),
-  );
+  const inside = await blockOn(pool, (db) => db.query(set).then(() => plain.value(db.query(show))));
   assert.deepEqual([inside === before, await plain.value(pool.query(show))], [false, before]);
 });
 
 test("the pool of another database is refused, unless the cluster names no identity or a stale one", async (test) => {
   const [wrong, right] = [onePool(test, "stock"), onePool(test)];
   await assert.rejects(
-    triumvir.transact((t) => t.at("orders", wrong, assert.fail)),
+    blockOn(wrong, assert.fail),
     mistake(/another database/),
   );
   for (const change of [() => undefined, (known) => ({ ...known, value: "moved" })]) {
@@ -163,24 +166,24 @@ test("the pool of another database is refused, unless the cluster names no ident
       const [database] = answer[1].participants ?? [];
       if (database && !isChanged) [database.identity, isChanged] = [change(database.identity), true];
       return answer;
-    });
-    await changing.transact((t) => t.at("orders", right, ignore));
+    }, { databases: { orders: right } });
+    await changing.transact((t) => t.at("orders", ignore));
   }
 });
 
 test("an absent identity is asked for again", async (test) => {
-  const [wrong, right] = [onePool(test, "stock"), onePool(test)];
+  const wrong = onePool(test, "stock");
   let isKnown = false;
   const early = await behindGateway(test, async (call, forward) => {
     const answer = await forward();
     if (!isKnown) delete answer[1].participants?.[0]?.identity;
     return answer;
-  });
-  await early.transact((t) => t.at("orders", right, ignore));
+  }, { databases: { orders: wrong } });
+  await assert.rejects(early.transact((t) => t.at("orders", () => raise())), OutOfStock);
   isKnown = true;
   await sleep(1100);
   await assert.rejects(
-    early.transact((t) => t.at("orders", wrong, assert.fail)),
+    early.transact((t) => t.at("orders", assert.fail)),
     mistake(/another database/),
   );
 });
@@ -189,7 +192,7 @@ if (isMysql) {
   test("the error about a missing table of markers names the grant", async (test) => {
     const pool = onePool(test, "information_schema");
     await assert.rejects(
-      triumvir.transact((t) => t.at("orders", pool, assert.fail)),
+      blockOn(pool, assert.fail),
       mistake(/may insert into triumvir_branch/),
     );
   });
@@ -197,7 +200,7 @@ if (isMysql) {
   test("a session without autocommit can have its identity checked", async (test) => {
     const pool = onePool(test);
     await pool.query("set autocommit = 0");
-    await triumvir.transact((t) => t.at("orders", pool, ignore));
+    await blockOn(pool, ignore);
   });
 } else {
   test("a single client that cannot be fenced commits nothing after a ROLLBACK past the handle", async (test) => {
@@ -208,14 +211,14 @@ if (isMysql) {
       test.after(() => own.end());
       // As behind a pooler.
       own.processID &&= 1;
-      const run = (work) => triumvir.transact((t) => t.at("orders", own, work));
-      const write = () => own.query(insert(n));
+      const write = (db) => db.query(insert(n));
+      const past = own.query.bind(own);
       await assert.rejects(
-        run(() => own.query("rollback").then(write, write)),
+        blockOn(own, (db) => past("rollback").then(() => write(db))),
         mistake(/ROLLBACK/),
       );
       await assertRows(n, []);
-      await run(write);
+      await blockOn(own, write);
       await assertRows(n, [n], []);
     }
   });
@@ -231,18 +234,17 @@ if (isMysql) {
       await test.test(name, async (test) => {
         const [n, { orders, stock }] = [nextNumber(), await openAll(library, "narrow")];
         test.after(() => Promise.all([orders, stock].map(library.close)));
-        let older = { query: "SELECT system_identifier::text FROM pg_control_system()" };
-        async function upgraded(_, forward) {
+        async function needingTheRight(_, forward) {
           const answer = await forward();
           const identity = answer[1].participants?.[0]?.identity;
-          if (identity) [answer[1].participants[0].identity, older] = [{ ...identity, ...older }, {}];
+          if (identity) identity.query = "SELECT system_identifier::text FROM pg_control_system()";
           return answer;
         }
-        const own = await behindGateway(test, upgraded, { databases: { orders } });
+        const denied = await behindGateway(test, needingTheRight, { databases: { orders } });
         const refused = (t) => t.at("orders", () => assert.fail("the block has begun"));
-        await assert.rejects(own.transact(refused), mistake(/orders: this user may not check.*pg_control_system/s));
+        await assert.rejects(denied.transact(refused), mistake(/orders: this user may not check.*pg_control_system/s));
         await assert.rejects(client({ databases: { orders: stock } }).transact(refused), mistake(/another database/));
-        await own.transact((t) => t.at("orders", (db) => library.run(db, insert(n))));
+        await blockOn(orders, (db) => library.run(db, insert(n)));
         await assertRows(n, [n], []);
       });
     }
@@ -251,7 +253,7 @@ if (isMysql) {
   test("each block has its own isolation level, and the session's lock timeout is kept", async (test) => {
     const pool = onePool(test);
     const show = (name, options) =>
-      triumvir.transact((t) => t.at("orders", pool, (db) => plain.value(db.query(`show ${name}`)), options));
+      blockOn(pool, (db) => plain.value(db.query(`show ${name}`)), options);
     for (const isolation of ["serializable", undefined, "repeatable read"]) {
       assert.equal(await show("transaction_isolation", { isolation }), isolation ?? "read committed");
     }

@@ -3,18 +3,13 @@
 import assert from "node:assert/strict";
 import { after, describe } from "node:test";
 import { promisify } from "node:util";
-import knex from "knex";
-import { Kysely, MysqlDialect, PostgresDialect, sql } from "kysely";
 import mysql from "mysql2";
 import pg from "pg";
-import { managed } from "triumvir";
+import { guarded } from "triumvir";
 import { LIBRARIES, openAll } from "./libraries.mjs";
-import { assertRows, client, insert, isMysql, newPool, nextNumber, rowsOf, settings, triumvir } from "./shop.mjs";
-
-const { drizzle } = await import(isMysql ? "drizzle-orm/mysql2" : "drizzle-orm/node-postgres");
+import { assertRows, client, DATABASES, insert, isMysql, newPool, nextNumber, rowsOf, settings } from "./shop.mjs";
 
 const promises = {
-  open: (name) => newPool(name),
   run: (db, text) => db.query(text),
   rows: rowsOf,
   close: (db) => db.end(),
@@ -32,72 +27,48 @@ const callbacks = {
   rows: (result) => result.rows ?? result,
   transaction: (db, work) => promises.transaction({ query: (text) => callbacks.run(db, text) }, () => work(db)),
 };
-const builder = { transaction: (db, work) => db.transaction(work) };
-const destroy = (db) => db.destroy();
 const callbackPool = (name) => (isMysql ? mysql.createPool(settings(name)) : newPool(name));
 const connection = (name) => mysql.createConnection(settings(name));
-const single = { isSingle: true, close: isMysql ? destroy : promises.close };
+const single = { isSingle: true, close: isMysql ? (db) => db.destroy() : promises.close };
 
+/** The objects of pg and mysql2 that `LIBRARIES` lacks. */
 const KINDS = {
-  "a pool": { isPlain: true },
-  "a pool with callbacks": { ...callbacks, open: callbackPool },
+  "a pool with callbacks": { ...promises, ...callbacks, open: callbackPool },
   "a connection": {
+    ...promises,
     ...single,
     open: (name) => (isMysql ? connection(name).promise() : new pg.Client(settings(name)).connect()),
   },
   ...(isMysql && { "a connection with callbacks": { ...single, ...callbacks, open: connection } }),
-  Knex: {
-    ...builder,
-    open: (name) => knex({ client: isMysql ? "mysql2" : "pg", connection: settings(name), log: { warn() {} } }),
-    run: (db, text) => db.raw(text),
-    close: destroy,
-  },
-  Drizzle: {
-    ...builder,
-    open: (name) => drizzle(newPool(name)),
-    run: (db, text) => db.execute(text),
-    close: (db) => db.$client.end(),
-  },
-  Kysely: {
-    open: callbackPool,
-    above: (pool) => new Kysely({ dialect: new (isMysql ? MysqlDialect : PostgresDialect)({ pool }) }),
-    run: (db, text) => sql.raw(text).execute(db),
-    transaction: (db, work) => db.transaction().execute(work),
-  },
 };
 
+/** Both databases are registered with its client. */
 class Stack {
-  #opened = {};
-  client = triumvir;
-
-  constructor(kind) {
-    Object.assign(this, promises, kind);
-    after(() => Promise.all(Object.values(this.#opened).map(({ source }) => this.close(source))));
+  constructor(library, databases) {
+    const { run, rows, transaction, isSingle } = library;
+    Object.assign(this, { run, rows, transaction, isSingle, library, databases, client: client({ databases }) });
   }
 
-  /** What `at` gets, and what the application queries outside a block. A closed connection is replaced. */
-  async database(name) {
-    const old = this.#opened[name]?.source;
-    if (!old || old._ending || old._closing || old.connection?._closing) {
-      const opening = this.open(name);
-      const source = managed(opening instanceof Promise ? await opening : opening);
-      this.#opened[name] = { source, db: this.above?.(source) ?? source };
-    }
-    return this.#opened[name];
+  at(t, name, work, options) {
+    // Each client has a copy of `databases`. A joined transaction does not show it.
+    if (this.isSingle) (t.registry ?? this.client.runner.databases)[name] = this.database(name);
+    return t.at(name, work, options);
   }
 
-  async at(t, name, work, options) {
-    const { source, db } = await this.database(name);
-    return t.at(name, source, (given) => work(this.above ? db : given), options);
+  /** MariaDB closes a single connection when its work is prepared, so this replaces a closed one. */
+  database(name) {
+    const db = this.databases[name];
+    const isClosed = this.isSingle && isMysql && (db.connection ?? db)._closing;
+    return isClosed ? (this.databases[name] = guarded(this.library.open(name))) : db;
   }
 
   write(t, name, n, options) {
     return this.at(t, name, (db) => this.run(db, insert(n)), options);
   }
 
-  /** Runs a statement without the argument of a block. */
-  async direct(name, text) {
-    return this.run((await this.database(name)).db, text);
+  /** Runs a statement without the handle of a block. */
+  direct(name, text) {
+    return (this.library.direct ?? this.run)(this.database(name), text);
   }
 
   async value(result) {
@@ -134,31 +105,16 @@ class Stack {
   }
 }
 
-/** Both databases are registered with its client. */
-class Registered extends Stack {
-  isRegistered = true;
-
-  constructor(library, databases) {
-    super({ run: library.run, rows: library.rows, transaction: library.transaction });
-    Object.assign(this, { library, databases, client: client({ databases }) });
-  }
-
-  at(t, name, work, options) {
-    return t.at(name, work, options);
-  }
-
-  direct(name, text) {
-    return (this.library.direct ?? this.run)(this.databases[name], text);
-  }
+async function stacksOf(libraries) {
+  const stacks = {};
+  for (const [name, library] of Object.entries(libraries)) stacks[name] = new Stack(library, await openAll(library));
+  after(() => Promise.all(Object.values(stacks).flatMap((one) => Object.values(one.databases).map(one.library.close))));
+  return stacks;
 }
 
 /** By library. All tests share them. */
-export const registered = {};
-for (const [name, library] of Object.entries(LIBRARIES))
-  registered[name] = new Registered(library, await openAll(library));
-after(() =>
-  Promise.all(Object.values(registered).flatMap((one) => Object.values(one.databases).map(one.library.close))),
-);
+export const registered = await stacksOf(LIBRARIES);
+const others = await stacksOf(KINDS);
 
 /** That of pg or mysql2. */
 export const [plain] = Object.values(registered);
@@ -169,12 +125,17 @@ export function withRegistered(title, declare) {
     describe(`${title}, with ${name} registered`, () => declare(stack, name));
 }
 
-/** Declares the same tests for each kind of argument, and each registered library. */
+/** Declares the same tests for each library, and for the other objects of pg or mysql2. */
 export function withEach(title, declare) {
-  for (const [name, kind] of Object.entries(KINDS)) describe(`${title}, with ${name}`, () => declare(new Stack(kind)));
+  for (const [name, stack] of Object.entries(others)) describe(`${title}, with ${name}`, () => declare(stack));
   withRegistered(title, declare);
 }
 
+/** These tests have pools of their own. */
 export function withPool(title, declare, user) {
-  describe(title, () => declare(new Stack({ open: (name) => newPool(name, user) })));
+  describe(title, () => {
+    const databases = Object.fromEntries(DATABASES.map((name) => [name, guarded(newPool(name, user))]));
+    after(() => Promise.all(Object.values(databases).map((pool) => pool.end())));
+    declare(new Stack(plain.library, databases));
+  });
 }

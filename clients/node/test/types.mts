@@ -9,21 +9,20 @@ import type * as mysql from "mysql2/promise";
 import type * as pg from "pg";
 import type { Sql } from "postgres";
 import type * as sequelize from "sequelize";
-import { type ConnectionOf, type Driver, guarded, type HandleOf, managed, type Transaction, Triumvir } from "triumvir";
+import { type Driver, guarded, type HandleOf, type Transaction, Triumvir } from "triumvir";
 import { outbox } from "triumvir";
-import type { Fake } from "triumvir/testing";
+import type { TestServer } from "triumvir/testing";
 import type { DataSource, EntityManager } from "typeorm";
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 
 export const blocksGet: [
-  Same<ConnectionOf<pg.Pool>, pg.PoolClient>,
-  Same<ConnectionOf<pg.Client>, pg.Client>,
-  Same<ConnectionOf<mysql.Pool>, mysql.PoolConnection>,
-  Same<ConnectionOf<mysql.Connection>, mysql.Connection>,
-  Same<ConnectionOf<callbacks.Pool>, callbacks.PoolConnection>,
-  Same<ConnectionOf<Knex>, Knex>,
-] = [true, true, true, true, true, true];
+  Same<HandleOf<pg.Pool>, pg.PoolClient>,
+  Same<HandleOf<pg.Client>, pg.Client>,
+  Same<HandleOf<mysql.Pool>, mysql.PoolConnection>,
+  Same<HandleOf<mysql.Connection>, mysql.Connection>,
+  Same<HandleOf<callbacks.Pool>, callbacks.PoolConnection>,
+] = [true, true, true, true, true];
 
 type Contract = Parameters<typeof import("@prisma/orm-postgres/runtime").default>[0]["contract"];
 export const prisma8Gives: Same<HandleOf<PostgresClient<Contract>>["orm"], PostgresTransactionContext<Contract>["orm"]> = true;
@@ -32,8 +31,6 @@ type Tables = Kysely<{ t: { n: number } }>;
 type Prisma = { $transaction(work: unknown): Promise<unknown>; t: { count(): Promise<number> } };
 
 export const handlesAre: [
-  Same<HandleOf<pg.Pool>, pg.PoolClient>,
-  Same<HandleOf<mysql.Pool>, mysql.PoolConnection>,
   Same<HandleOf<Prisma>, Prisma>,
   Same<HandleOf<DataSource>, EntityManager>,
   Same<HandleOf<sequelize.Sequelize>, sequelize.Transaction>,
@@ -42,17 +39,17 @@ export const handlesAre: [
   Same<HandleOf<Knex>, Knex>,
   Same<HandleOf<Sql>, Sql>,
   Same<HandleOf<Driver<Date>>, Date>,
-] = [true, true, true, true, true, true, true, true, true, true];
+] = [true, true, true, true, true, true, true, true];
 
-export async function registered(pool: pg.Pool, stock: Prisma, older: (t: Transaction) => void): Promise<number> {
+export async function registered(pool: pg.Pool, stock: Prisma, untyped: (t: Transaction) => void): Promise<number> {
   const client = new Triumvir({ databases: { orders: guarded(pool), stock } });
   // @ts-expect-error: this database is not registered.
   await client.transact((t) => t.at("other", () => 1));
   // @ts-expect-error: this handle has no `query`.
   client.saga("order").step("reserve", (step) => step.at("stock", (db) => db.query("")));
-  await client.transact((t) => client.transact(older, { transaction: t }));
+  await client.transact((t) => client.transact(untyped, { transaction: t }));
   await client.join("").at("orders", (db) => db.query(""));
-  await count(client, pool, {} as Fake);
+  await count(client, {} as TestServer);
   return client.transact((t) => t.at("stock", (db) => db.t.count()));
 }
 
@@ -60,18 +57,17 @@ export async function written(all: [pg.PoolClient, Knex.Transaction, Sql, Entity
   for (const one of all) await outbox(one).publish("events", { to: "orders", data: 1 }, { to: "orders", data: 2 });
   // @ts-expect-error: a message needs a destination.
   await outbox(all[0]).publish("events", { data: 1 });
-  for (const one of all.map(outbox)) await one.start("order", 1);
   await outbox(all[0], { notBefore: new Date() }).start("order", 1);
-  for (const one of Array.from(all, outbox)) await one.start("order", 1);
   // @ts-expect-error: a date is no option.
   outbox(all[0], new Date());
 }
 
-export async function count(triumvir: Triumvir, pool: pg.Pool, fake: Fake): Promise<number> {
+export async function count(triumvir: Triumvir, server: TestServer): Promise<number> {
+  server.attach(triumvir);
   // @ts-expect-error: the input has another type.
   await triumvir.saga<{ item: string }>("order").start(1, { item: 7 });
   // @ts-expect-error: only the service that commits adds parts.
-  triumvir.join(fake.committed[0].id).add("events", {});
-  const { rows } = await triumvir.transact((t) => t.at("orders", managed(pool), (db) => db.query<{ n: number }>("")));
+  triumvir.join("").add("events", {});
+  const { rows } = await triumvir.transact((t) => t.at("orders", (db: pg.PoolClient) => db.query<{ n: number }>("")));
   return rows[0].n;
 }

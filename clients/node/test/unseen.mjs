@@ -9,10 +9,6 @@ import { table } from "./libraries.mjs";
 import { assertRows, client, ending, gate, ignore, insert, isMysql, mistake, newPool, nextNumber, raise, working } from "./shop.mjs";
 import { plain, registered } from "./stacks.mjs";
 
-function strict(stack) {
-  return Object.assign(Object.create(stack), { client: client({ databases: stack.databases, strict: true }) });
-}
-
 /** By library, a stream of the values of an expression for these rows of `t`. */
 const STREAMS = {
   TypeORM: (db, value, rows) => db.createQueryBuilder().select(value, "v").from("t", "t").where(rows).stream(),
@@ -32,7 +28,7 @@ async function first(stream) {
 
 for (const [name, open] of isMysql ? Object.entries(STREAMS) : []) {
   describe(`a stream of ${name}`, () => {
-    const stack = strict(registered[name]);
+    const stack = registered[name];
     const good = (db, n) => open(db, "n", `n = ${n}`);
     const bad = (db) => open(db, "missing", "true");
 
@@ -42,10 +38,6 @@ for (const [name, open] of isMysql ? Object.entries(STREAMS) : []) {
         await first(good(db, n));
       };
       await stack.order(read).commits();
-    });
-
-    test("may have its error handled unless the client is strict", async () => {
-      await registered[name].order((db) => collected(bad(db)).catch(ignore)).commits();
     });
 
     test("fails the transaction if its error is swallowed", async () => {
@@ -73,14 +65,14 @@ for (const [name, open] of isMysql ? Object.entries(STREAMS) : []) {
 }
 
 if (isMysql) {
-  test("a statement that was prepared before the transaction may only read if the client is strict", async (test) => {
+  test("a statement that was prepared before the transaction may only read", async (test) => {
     const connection = await plain.databases.orders.getConnection();
     test.after(() => connection.release());
     const [write, read] = await Promise.all([connection.prepare(insert("?")), connection.prepare("select 1")]);
-    await strict(plain).order(() => read.execute()).commits();
-    await strict(plain).order((_, n) => write.execute([n + 1]).catch(ignore)).fails(mistake(/would commit by itself/));
+    await plain.order(() => read.execute()).commits();
+    await plain.order((_, n) => write.execute([n + 1]).catch(ignore)).fails(mistake(/would commit by itself/));
     const n = nextNumber();
-    await plain.order(() => write.execute([n])).commits();
+    await plain.order(() => plain.client.independent(() => write.execute([n]))).commits();
     await assertRows(n, [n], []);
   });
 } else {
@@ -105,8 +97,8 @@ test("a block with a savepoint does not undo the write of a concurrent task in t
   await plain.order(both).fails(mistake(/concurrent work/));
 });
 
-test("a strict client refuses the signal of a local step, and of a block that has joined", async (test) => {
-  const [{ client: own }, n, errors] = [strict(plain), nextNumber(), []];
+test("the signal of a local step is refused, and so is the cancel of a block that has joined", async (test) => {
+  const [{ client: own }, n, errors] = [plain, nextNumber(), []];
   const receiver = await own.saga("strict-receiver").start(n);
   async function send({ failures }, db) {
     if (failures) return;

@@ -49,21 +49,19 @@ async function behindPooler(test) {
 // The package cannot close a connection of Kysely, and Drizzle sends the first statement itself.
 const FORMS = {
   "registered pools": {},
-  "passed pools": { isPassed: true },
   Kysely: { above: (pool) => new Kysely({ dialect: new PostgresDialect({ pool }) }), run: (db, text) => sql.raw(text).execute(db) },
   Drizzle: { above: (client) => drizzle({ client }), run: (db, text) => db.execute(text) },
 };
 
 for (const form of isMysql ? [] : Object.keys(FORMS)) {
-  const { isPassed, above = (pool) => pool, run = (db, text) => db.query(text) } = FORMS[form];
+  const { above = (pool) => pool, run = (db, text) => db.query(text) } = FORMS[form];
   test(`eight callers get through a small PgBouncer, with ${form}`, { timeout: 110_000 }, async (test) => {
     const [databases, allTaken] = [await behindPooler(test), meeting(6)];
-    const own = client(isPassed ? {} : { databases: { orders: above(databases.orders), stock: above(databases.stock) } });
-    const at = (t, name, work) => (isPassed ? t.at(name, databases[name], work) : t.at(name, work));
+    const own = client({ databases: { orders: above(databases.orders), stock: above(databases.stock) } });
     async function order(_, i) {
       const [n, [first, second]] = [nextNumber(), inOrder(i)];
       const write = (db) => run(db, insert(n));
-      await own.transact((t) => at(t, first, (db) => write(db).then(allTaken).then(() => at(t, second, write))));
+      await own.transact((t) => t.at(first, (db) => write(db).then(allTaken).then(() => t.at(second, write))));
       return n;
     }
     for (const n of await Promise.all(Array.from({ length: 8 }, order))) await assertRows(n, [n]);
@@ -168,12 +166,12 @@ test("a step that misses its turn in a jam does not run", async (test) => {
 
 test("each retry after a lock timeout asks for a turn, ends it, and goes on without one", async (test) => {
   const turns = { PUT: [], DELETE: [] };
-  const released = (id, forward, { method, url }) => {
+  const refusing = (id, forward, { method, url }) => {
     if (!url.startsWith("/v1/turns/")) return forward();
     turns[method].push(id);
     return [404, { retry: "no", code: "TV0012", detail: `${url} does not exist` }];
   };
-  const own = await shop.behindGateway(test, released, { databases: shop.auditors });
+  const own = await shop.behindGateway(test, refusing, { databases: shop.auditors });
   const errors = [new Conflict("other"), { code: "55P03", severity: "ERROR" }, new Conflict("other")];
   await own.transact(() => errors.length && raise(errors.shift()));
   await until(() => turns.DELETE.length === 2);

@@ -220,22 +220,4 @@ function declare() {
     await stop();
     assert.equal(hung.length, 9);
   });
-
-  test("replicas of 634e3262 get only what they know", async (test) => {
-    const refused = [];
-    const own = await behindGateway(test, (_last, forward, _, body) => {
-      const [, field] =
-        /"(version|worker|claim|lease_millis|next|fatal|traceback|attempts|pause_millis)":/.exec(body) ?? [];
-      const newer = { feature_level: undefined, visit: undefined };
-      if (!field) return forward().then(([status, answer]) => [status, { ...answer, ...newer }]);
-      refused.push(field);
-      return [400, { retry: "no", title: "malformed", detail: `unknown field \`${field}\`, expected \`steps\`` }];
-    });
-    const flaky = (step) => step.failures || raise(new AlreadyDone("a", "1"));
-    const stop = working(test, own.saga("old").step("flaky", flaky).call("last", ignore), { concurrency: 1 });
-    assert.equal(await ending(triumvir.saga("old").start(1)), "done");
-    await stop();
-    assert.deepEqual(refused, ["worker"]);
-    await assert.rejects(own.saga("new", { version: 1 }).step("a", ignore).work(), /unknown field `version`/);
-  });
 }

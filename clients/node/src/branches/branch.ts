@@ -1,22 +1,22 @@
 // The work of one transaction at one database, on one connection: from BEGIN to PREPARE or ROLLBACK.
 
-import type { Database } from "../cluster/cluster";
-import { outside } from "../common/context";
-import { NotPrepared, serverCode, shown } from "../common/errors";
-import type { Key } from "../common/receiving";
-import { briefly, ignore } from "../common/waiting";
-import type { Session } from "./driver";
-import type { Fate } from "./fate";
-import { BranchGate } from "./gate";
-import type { Inbox } from "./inbox";
-import type { Locals } from "./locals";
-import { LATE } from "./mistakes";
-import { opening, toOpen } from "./scopes";
-import { cancel, linger } from "./sockets";
-import type { Source } from "./source";
-import { Starving } from "./starving";
-import type { Scanned } from "./statements";
-import { isCongestion, noteErrorOfBlock } from "./transient";
+import type { Database } from "../cluster/cluster.js";
+import { outside } from "../common/context.js";
+import { NotPrepared, serverCode, shown } from "../common/errors.js";
+import type { Key } from "../common/receiving.js";
+import { briefly, ignore } from "../common/waiting.js";
+import type { Session } from "./driver.js";
+import type { Fate } from "./fate.js";
+import { BranchGate } from "./gate.js";
+import type { Inbox } from "./inbox.js";
+import type { Locals } from "./locals.js";
+import { LATE } from "./mistakes.js";
+import { opening, toOpen } from "./scopes.js";
+import { cancel, linger } from "./sockets.js";
+import type { Source } from "./source.js";
+import { Starving } from "./starving.js";
+import type { Scanned } from "./statements.js";
+import { isCongestion, noteErrorOfBlock } from "./transient.js";
 
 // The library gets this in place of a result, so that it rolls back.
 const NOT_COMMITTED = new Error("the distributed transaction is not known to be committed");
@@ -26,12 +26,9 @@ const READ_ONLY = /^(25006|1290|1792|1836)$/;
 export interface Entry {
   state: Fate;
   participant: string;
-  isRegistered: boolean;
   isolation?: string;
   lock?: readonly string[];
   once?: Key;
-  /** The message of another block that has not ended, so that this one may be prepared first. */
-  insideOnce?: Key;
 }
 
 export abstract class Branch {
@@ -54,8 +51,6 @@ export abstract class Branch {
   ended: Promise<unknown> = Promise.resolve();
   /** A statement without effect. */
   abstract readonly nothing: string;
-  /** Whether any failed statement fails the branch. */
-  abstract readonly isStrict: boolean;
   /** Matches the codes of the errors that only a new transaction can cure. */
   abstract readonly incurable: RegExp;
   /** Only PostgreSQL has settings that end with a transaction. */
@@ -81,11 +76,6 @@ export abstract class Branch {
     this.held.promise.catch(ignore);
   }
 
-  /** `entry` under the name that the branches of all copies of the package have. */
-  get visit(): Entry {
-    return this.entry;
-  }
-
   abstract begin(): Promise<void>;
   /** Sends the last statements, and gives the connection back. Returns the JSON for `prepared` in the part. */
   abstract prepare(isPrompt: boolean): Promise<string>;
@@ -98,7 +88,7 @@ export abstract class Branch {
   abstract beginAgain(): Promise<void>;
   /** As `commitAndKeep`, for writes whose only purpose is to follow what the branch has seen to the standby server. */
   abstract confirm(...writes: string[]): Promise<boolean>;
-  abstract inbox(key: Key): Inbox | undefined;
+  abstract inbox(key: Key): Inbox;
   abstract parse(sql?: string): Scanned[];
   /** What to send for a statement that controls no savepoint. */
   abstract rewritten(statement: Scanned): string;
@@ -114,7 +104,7 @@ export abstract class Branch {
   /** The statements of the package that must precede these of the application. */
   abstract before(statements: Scanned[]): string[] | undefined;
 
-  /** The application has sent a statement that the gate cannot follow. */
+  /** A statement has read that the gate has not followed. */
   noteRead(): void {}
 
   /** Takes a connection. If the branch is abandoned meanwhile, that goes back at once. */
@@ -166,8 +156,6 @@ export abstract class Branch {
       await this.gate.block(() => this.session.beforePrepare?.());
     }
     await this.gate.seal();
-    // The fake sends no PREPARE, which would notice a failed transaction.
-    if (this.entry.state.cluster.standIn) await this.ask("SELECT 1");
   }
 
   /** Commits in place of `prepare`, if `statements` succeed. */
@@ -240,8 +228,7 @@ export abstract class Branch {
   noteError(error: unknown): void {
     noteErrorOfBlock(error);
     if (isCongestion(error)) this.entry.state.waitedAt = this.entry.participant;
-    const isPooled = this.source.lender ? !this.source.lender.isSingle : this.entry.isRegistered;
-    if (isPooled && READ_ONLY.test(serverCode(error) ?? "")) this.mayBeFormerPrimary = true;
+    if (!this.source.lender?.isSingle && READ_ONLY.test(serverCode(error) ?? "")) this.mayBeFormerPrimary = true;
   }
 
   /** As `ask`, for a wait that cannot be cancelled. Until it ends, the connection keeps its place in the pool. */

@@ -1,22 +1,11 @@
-import type { Cluster } from "../cluster/cluster";
-import { AlreadyDone, NotPrepared, shown } from "../common/errors";
-import type { Key } from "../common/receiving";
-import { ignore } from "../common/waiting";
-import type { Branch, Entry } from "./branch";
+import type { Cluster } from "../cluster/cluster.js";
+import { AlreadyDone, NotPrepared, shown } from "../common/errors.js";
+import type { Key } from "../common/receiving.js";
+import { ignore } from "../common/waiting.js";
 
 const ENDED =
   "the transaction has ended, so this work cannot be part of it: await it inside the transaction. " +
   "For separate work, use `independent`";
-
-/** What the fake does in place of the table of `once`, of PREPARE, and of a mock's outbox. */
-export interface StandIn {
-  claim(entry: Entry): void;
-  hold(entry: Entry, branch?: Branch): void;
-  keepRow(at: string, part: string, notBefore?: number): Promise<void>;
-}
-
-/** A cluster, or the fake. */
-export type Engine = Cluster & { readonly standIn?: StandIn };
 
 /** What a branch knows about the step of a saga for which it works. */
 export interface StepLimits {
@@ -40,7 +29,7 @@ export interface Save {
   stored: Set<string>;
 }
 
-/** The id for the program and for logs. It is no method, because the transaction may be of another copy. */
+/** The id for the program and for logs. */
 export function shownId({ id, onePhaseId }: Fate): string {
   return onePhaseId ?? id;
 }
@@ -48,8 +37,6 @@ export function shownId({ id, onePhaseId }: Fate): string {
 /** Whether a transaction can still commit, and why not. Its branches know no more of it. */
 export class Fate {
   phase: "open" | "committing" | "committed" | "aborted" | "unknown" = "open";
-  /** Whether its branches take their connections in `toOpen`. */
-  readonly marksConnections = true;
   /** Whether another service commits it. */
   isForeign = false;
   /** The objects of ORMs that it has saved, and the attempts before it. */
@@ -83,7 +70,7 @@ export class Fate {
   private controller?: AbortController;
 
   constructor(
-    readonly cluster: Engine,
+    readonly cluster: Cluster,
     readonly id: string,
   ) {}
 

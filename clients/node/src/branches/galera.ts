@@ -1,10 +1,10 @@
 // The transaction of a local step without XA: on Galera, and in MariaDB with a binary log. The server cannot refuse a
 // COMMIT then, so a savepoint shows whether the transaction is still the one that has begun.
 
-import { serverCode } from "../common/errors";
-import { ignore } from "../common/waiting";
-import type { Branch } from "./branch";
-import { UNGUARDED } from "./mistakes";
+import { serverCode } from "../common/errors.js";
+import { ignore } from "../common/waiting.js";
+import type { Branch } from "./branch.js";
+import { UNGUARDED } from "./mistakes.js";
 
 /** The code with which Galera refuses XA START. */
 export const NO_XA = "1235";

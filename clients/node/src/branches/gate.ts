@@ -1,17 +1,17 @@
 // Every statement of the application passes the gate of its branch, which refuses, rewrites and follows it.
 
 import { setImmediate } from "node:timers/promises";
-import { finished } from "../common/checks";
-import { causes, serverCode, shown } from "../common/errors";
-import { briefly, ignore } from "../common/waiting";
-import type { Branch } from "./branch";
-import type { Gate, StatementDetails } from "./driver";
-import type { Fate } from "./fate";
-import * as mistakes from "./mistakes";
-import { type Passage, type Savepoint, Savepoints, type Task } from "./savepoints";
-import { inside, scopes } from "./scopes";
-import { isolationIn, nameIn, rank, type Scanned } from "./statements";
-import { noteErrorOfBlock, noteRefusedLock } from "./transient";
+import { finished } from "../common/checks.js";
+import { causes, serverCode, shown } from "../common/errors.js";
+import { briefly, ignore } from "../common/waiting.js";
+import type { Branch } from "./branch.js";
+import type { Gate, StatementDetails } from "./driver.js";
+import type { Fate } from "./fate.js";
+import * as mistakes from "./mistakes.js";
+import { type Passage, type Savepoint, Savepoints, type Task } from "./savepoints.js";
+import { inside, scopes } from "./scopes.js";
+import { isolationIn, nameIn, rank, type Scanned } from "./statements.js";
+import { noteErrorOfBlock, noteRefusedLock } from "./transient.js";
 
 const WRITE = /^\s*(insert|update|delete|merge)\b/i;
 
@@ -122,7 +122,7 @@ export class BranchGate implements Gate {
   follow(connection?: object): (error: unknown) => unknown {
     this.check(undefined, connection);
     const at = this.clock;
-    return (error) => (this.state.cluster.isStrict ? this.observe(error, undefined, at) : error);
+    return (error) => this.observe(error, undefined, at);
   }
 
   /** Whether `sql` begins or ends a transaction. */
@@ -150,13 +150,10 @@ export class BranchGate implements Gate {
   observe(error: unknown, sql?: string, at = this.clock): unknown {
     const { branch } = this;
     branch.noteError(error);
-    if (branch.entry.isRegistered) noteRefusedLock(error, sql);
+    noteRefusedLock(error, sql);
     const code = serverCode(error);
-    if (!code) this.failure ??= { text: mistakes.DRIVER_FAILED, cause: error, at };
-    else if (branch.isStrict) this.failure ??= { text: mistakes.FAILED, cause: error, at };
-    // Without BEGIN, a block with an argument decides by itself what to do about a conflict.
-    const isInner = branch.entry.isRegistered || this.savepoints.open.some(({ isBegin }) => isBegin);
-    if (isInner && branch.incurable.test(code ?? "")) {
+    this.failure ??= { text: code ? mistakes.FAILED : mistakes.DRIVER_FAILED, cause: error, at };
+    if (branch.incurable.test(code ?? "")) {
       // It has no cause, which would keep the application's own loop of retries going.
       this.note(`${mistakes.INCURABLE}: ${shown(causes(error).at(-1))}`);
       branch.entry.state.lose(`${branch.entry.participant}: ${mistakes.INCURABLE}`, error);
@@ -331,8 +328,7 @@ export class BranchGate implements Gate {
     const isWhole = statement.verb === "rollback";
     const savepoint = isWhole ? savepoints.begun(passage) : savepoints.named(nameIn(statement));
     if (!savepoint) return void (isWhole && this.note(mistakes.ROLLED_BACK));
-    // With a connection as its argument, a block is alone in its branch.
-    if ((isWhole || this.branch.entry.isRegistered) && !savepoints.isOwn(savepoint)) this.note(mistakes.OVERLAP);
+    if (!savepoints.isOwn(savepoint)) this.note(mistakes.OVERLAP);
     // A block with `savepoint` has no `former`. It reports that itself, with its error as the cause.
     if (savepoint.hasStart && (savepoint.former || !savepoint.isBegin)) {
       this.state.doom(`${this.branch.entry.participant}: ${mistakes.STARTED}`, this.failure?.cause);

@@ -1,14 +1,12 @@
 // Finds a connection that leads to another database than its participant's. Work there would stay prepared for ever.
 
-import type { Database } from "../cluster/cluster";
-import type { Identity } from "../cluster/protocol";
-import { lacksBranchTable } from "../cluster/released";
-import { causes, serverCode } from "../common/errors";
-import type { Branch } from "./branch";
+import type { Database } from "../cluster/cluster.js";
+import type { Identity } from "../cluster/protocol.js";
+import { causes, serverCode } from "../common/errors.js";
+import type { Branch } from "./branch.js";
 
 const HIDDEN = ", and that its user may insert into triumvir_branch: the server hides the table otherwise";
-const DENIED =
-  "this user may not check that its connection leads to the participant's database. Grant the right, or upgrade the cluster";
+const DENIED = "this user may not check that its connection leads to the participant's database. Grant the right";
 
 /** By connection: the participants and identities with which it has passed. */
 const checked = new WeakMap<object, Set<string>>();
@@ -51,31 +49,25 @@ export async function checkLateIdentity(branch: Branch, database: Database): Pro
 }
 
 /** Throws the error of PostgreSQL's query, with advice if a right is missing. */
-export async function failIdentity(branch: Branch, error: unknown): Promise<never> {
+export function failIdentity(branch: Branch, error: unknown): never {
   if (serverCode(error) !== "42501") throw error;
-  // The cluster may have been upgraded, and have another query for the next transaction.
-  await askAgain(branch);
   throw branch.error(`${DENIED}: ${causes(error).at(-1)?.message}`, error);
-}
-
-async function askAgain({ database, entry: { participant, state } }: Branch): Promise<void> {
-  Object.assign(database, await state.cluster.check(participant, state.signal));
 }
 
 export async function compareIdentity(branch: Branch, found: string): Promise<void> {
   const { entry, database } = branch;
-  const { participant } = entry;
+  const { participant, state } = entry;
   if (!passes(branch, found)) {
     // The database may have moved.
-    await askAgain(branch);
+    Object.assign(database, await state.cluster.check(participant, state.signal));
     if (database.identity && !passes(branch, found)) {
       throw branch.error(
         `the connection for ${participant} leads to another database than the cluster's ${participant}: ` +
           `it reaches ${found || "one without an identity"}, and the cluster ${database.identity.value}. Check its URL` +
-          (lacksBranchTable(found) && !isLocal(branch) ? HIDDEN : ""),
+          (found.includes("no table triumvir_branch") && !isLocal(branch) ? HIDDEN : ""),
       );
     }
   }
   const { connection } = branch.session;
-  if (connection) checked.set(connection, (checked.get(connection) ?? new Set<string>()).add(keyOf(branch)));
+  if (connection) checked.getOrInsertComputed(connection, () => new Set()).add(keyOf(branch));
 }

@@ -8,14 +8,14 @@
 // aborted. So a write of our own must reach the standby server before the message counts as done.
 
 import { createHash, randomUUID } from "node:crypto";
-import { ABORT_PATIENCE } from "../cluster/cluster";
-import { checkedId } from "../common/checks";
-import { AlreadyDone, Conflict, serverCode } from "../common/errors";
-import type { Key } from "../common/receiving";
-import { Backoff, ignore } from "../common/waiting";
-import type { Branch } from "./branch";
-import type { Mysql } from "./mysql";
-import type { Postgres } from "./postgres";
+import { ABORT_PATIENCE } from "../cluster/cluster.js";
+import { checkedId } from "../common/checks.js";
+import { AlreadyDone, Conflict, serverCode } from "../common/errors.js";
+import type { Key } from "../common/receiving.js";
+import { Backoff, ignore } from "../common/waiting.js";
+import type { Branch } from "./branch.js";
+import type { Mysql } from "./mysql.js";
+import type { Postgres } from "./postgres.js";
 
 // For how many milliseconds a holder may stay prepared. It may be only slow, so each abort makes the next wait for the
 // same message longer by a factor. Otherwise slow consumers could abort each other for ever.
@@ -57,11 +57,9 @@ export function countAbort(key: Key): void {
 }
 
 /** Makes the branch the holder of its message, or throws `AlreadyDone`. */
-export async function takeMessage(branch: Branch): Promise<void> {
-  const { state, participant, once, insideOnce } = branch.visit;
-  const key = once ?? insideOnce;
-  const inbox = key && branch.inbox(key);
-  if (!inbox) return;
+export async function takeMessage(branch: Branch, key: Key): Promise<void> {
+  const { state, participant } = branch.entry;
+  const inbox = branch.inbox(key);
   // A rollback to one of them would take the row with it.
   for (const savepoint of branch.gate.savepoints.open) savepoint.isShared = true;
   const { cluster } = state;
@@ -100,10 +98,7 @@ function alreadyDone(branch: Branch, key: Key, confirm: () => Promise<boolean>):
   });
 }
 
-/**
- * The holder also has an advisory lock: a statement can try that without an error, and `pg_locks` shows it.
- * Another block may be prepared before the one with `once`. So it takes such a lock, too, but writes no row.
- */
+/** The holder also has an advisory lock: a statement can try that without an error, and `pg_locks` shows it. */
 export class PostgresInbox implements Inbox {
   private readonly lock: bigint;
 
@@ -116,14 +111,13 @@ export class PostgresInbox implements Inbox {
 
   async take(): Promise<boolean> {
     const { branch, key } = this;
-    const { participant, once } = branch.entry;
+    const { participant } = branch.entry;
     const ifLocked = `WHERE pg_try_advisory_xact_lock(${this.lock})`;
-    branch.keepWork();
-    if (!once) return Boolean(await branch.ask(`SELECT 1 ${ifLocked}`));
+    branch.noteRead();
     if (!withTable.has(participant)) {
       if (await branch.ask("SELECT 1 WHERE to_regclass('triumvir_received') IS NULL")) await this.create();
       withTable.add(participant);
-      branch.keepWork();
+      branch.noteRead();
     }
     const insert =
       `WITH taken AS (INSERT INTO triumvir_received (consumer, id) SELECT '${key[0]}', '${key[1]}' ${ifLocked} ` +

@@ -1,8 +1,8 @@
 // SET LOCAL ends with a transaction, but not with a savepoint. So a COMMIT inside a block restores the former values.
 
-import { serverCode } from "../common/errors";
-import type { Postgres } from "./postgres";
-import type { Scanned } from "./statements";
+import { serverCode } from "../common/errors.js";
+import type { Postgres } from "./postgres.js";
+import type { Scanned } from "./statements.js";
 
 /** By name, the values that settings had before a transaction inside a block. One that is being read has none. */
 export type Former = Map<string, string | undefined>;
@@ -44,7 +44,7 @@ export class Locals {
 
   /** Returns the function that restores them. */
   ending(former: Former): () => Promise<unknown> {
-    this.branch.keepWork();
+    this.branch.noteRead();
     const call = ([name, value = ""]: [string, string?]) =>
       `set_config('${name}', convert_from(decode('${Buffer.from(value).toString("hex")}', 'hex'), 'UTF8'), true)`;
     // A role may lack the right to restore what was set before it.

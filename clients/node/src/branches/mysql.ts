@@ -1,17 +1,17 @@
 // A branch in MariaDB or MySQL. The server itself refuses COMMIT and ROLLBACK in an XA transaction.
 
 import { randomUUID } from "node:crypto";
-import type { Identity } from "../cluster/protocol";
-import { causes, serverCode } from "../common/errors";
-import type { Key } from "../common/receiving";
-import { ignore } from "../common/waiting";
-import { Branch } from "./branch";
-import { Galera, NO_XA } from "./galera";
-import { checkIdentity, compareIdentity, dueIdentity } from "./identity";
-import { MysqlInbox } from "./inbox";
-import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes";
-import { isAcknowledged, look } from "./semisync";
-import { changesSession, endsWithoutXa, ofMysql, type Scanned } from "./statements";
+import type { Identity } from "../cluster/protocol.js";
+import { causes, serverCode } from "../common/errors.js";
+import type { Key } from "../common/receiving.js";
+import { ignore } from "../common/waiting.js";
+import { Branch } from "./branch.js";
+import { Galera, NO_XA } from "./galera.js";
+import { checkIdentity, compareIdentity, dueIdentity } from "./identity.js";
+import { MysqlInbox } from "./inbox.js";
+import { ALREADY_OPEN, DEADLOCK, NOT_IN_XA, TEXT_PROTOCOL } from "./mistakes.js";
+import { isAcknowledged, look } from "./semisync.js";
+import { changesSession, endsWithoutXa, ofMysql, type Scanned } from "./statements.js";
 
 const XA_FORMAT = 1414943281;
 const NAME_MAX = 40;
@@ -30,7 +30,6 @@ const shortened = (before: string) => `CAST(IF(${before} = 50, 5, ${before}) AS 
 
 export class Mysql extends Branch {
   readonly nothing = "DO 0";
-  readonly isStrict = this.entry.isRegistered;
   readonly incurable = /^(1020|1213)$/;
   /** The steps of a run share one id, and a replica with parallel appliers can fail if an XA id commits twice. */
   private readonly globalId = this.entry.state.step?.database ? randomUUID() : this.entry.state.id;
@@ -150,8 +149,8 @@ export class Mysql extends Branch {
     return this.release(!this.mustClose());
   }
 
-  inbox(key: Key): MysqlInbox | undefined {
-    return this.entry.once && new MysqlInbox(this, key);
+  inbox(key: Key): MysqlInbox {
+    return new MysqlInbox(this, key);
   }
 
   /** Returns the number of an expected error. */
@@ -184,7 +183,6 @@ export class Mysql extends Branch {
   }
 
   observe(error: unknown, code?: string): unknown {
-    if (code === "1213") this.gate.note(DEADLOCK, error);
     const mistake = this.explain(error, code);
     if (!mistake) return error;
     this.gate.note(mistake, error);

@@ -1,9 +1,9 @@
 // The database of a local step need not be a participant. The cluster can demand that it is the one of its name.
 
-import type { Cluster, Database } from "../cluster/cluster";
-import { DENIED } from "../cluster/protocol";
-import { outside } from "../common/context";
-import { Refused } from "../common/errors";
+import type { Cluster, Database } from "../cluster/cluster.js";
+import { DENIED } from "../cluster/protocol.js";
+import { outside } from "../common/context.js";
+import { Refused } from "../common/errors.js";
 
 /** For so many milliseconds, an answer is used: the usual one, and that about a participant without an identity. */
 const [KNOWN_FOR, UNSURE_FOR] = [30_000, 1000];
@@ -47,8 +47,6 @@ const namesakes = new WeakMap<Cluster, Map<string, Namesake>>();
 
 /** Describes the participant `name`, if that is a database whose identity local steps must check. */
 export function namesakeOf(cluster: Cluster, name: string): Promise<Database | undefined> {
-  const known = namesakes.get(cluster) ?? new Map<string, Namesake>();
-  const namesake = known.get(name) ?? new Namesake(cluster, name);
-  namesakes.set(cluster, known.set(name, namesake));
-  return namesake.described();
+  const known = namesakes.getOrInsertComputed(cluster, () => new Map());
+  return known.getOrInsertComputed(name, () => new Namesake(cluster, name)).described();
 }

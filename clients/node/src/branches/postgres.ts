@@ -4,17 +4,17 @@
 // application can reach a single client past the handle, so that also gets the *fence*: its session is read-only, except
 // for the block's own transaction.
 
-import { TriumvirError } from "../common/errors";
-import type { Key } from "../common/receiving";
-import { briefly, ignore } from "../common/waiting";
-import { Branch } from "./branch";
-import { EVICT, type Native } from "./driver";
-import { compareIdentity, dueIdentity, failIdentity } from "./identity";
-import { PostgresInbox } from "./inbox";
-import { Locals } from "./locals";
-import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes";
-import { changesSession, isolationIn, ofPostgres, rank, type Scanned } from "./statements";
-import { showsWarnings, watchWarnings } from "./warnings";
+import { TriumvirError } from "../common/errors.js";
+import type { Key } from "../common/receiving.js";
+import { briefly, ignore } from "../common/waiting.js";
+import { Branch } from "./branch.js";
+import { EVICT, type Native } from "./driver.js";
+import { compareIdentity, dueIdentity, failIdentity } from "./identity.js";
+import { PostgresInbox } from "./inbox.js";
+import { Locals } from "./locals.js";
+import { ALREADY_OPEN, FAILED, GUARD_TEXT, LATE_LOCK, ROLLED_BACK } from "./mistakes.js";
+import { changesSession, isolationIn, ofPostgres, rank, type Scanned } from "./statements.js";
+import { showsWarnings, watchWarnings } from "./warnings.js";
 
 const READ_ONLY = "default_transaction_read_only";
 const IDLE = "idle_in_transaction_session_timeout";
@@ -38,14 +38,13 @@ const BLIND =
 
 export class Postgres extends Branch {
   readonly nothing = "/* nothing */";
-  readonly isStrict = true;
   readonly incurable = /^40001$/;
   override readonly locals: Locals = new Locals(this);
   readonly parse = ofPostgres;
   private readonly guard = `triumvir_${this.entry.state.id.replaceAll("-", "")}`;
   private isGuarded = false;
   /** Who has taken the snapshot, from which on a transaction at REPEATABLE READ sees no newer rows. */
-  private snapshot?: "guard" | "package" | "application";
+  private snapshot?: "guard" | "work";
   /** The statements that repeat the branch's settings without taking a snapshot. */
   private settings: string[] = [];
   private strongLocks = "0";
@@ -115,17 +114,13 @@ export class Postgres extends Branch {
     return new PostgresInbox(this, key);
   }
 
-  /** A statement of the package takes the snapshot, and must not be rolled back for a new one. */
-  keepWork(): void {
-    if (this.snapshot !== "application") this.snapshot = "package";
-  }
-
   keepsSnapshot(): boolean {
     return rank(this.isolation) >= rank("repeatable read");
   }
 
+  /** The statement has taken the snapshot, and must not be rolled back for a new one. */
   override noteRead(): void {
-    this.snapshot = "application";
+    this.snapshot = "work";
   }
 
   /** The guard takes the snapshot. So a branch that begins with LOCK or SET begins again, and gets its guard later. */
@@ -138,7 +133,7 @@ export class Postgres extends Branch {
     // A rollback to a savepoint would take the guard with it.
     if (!this.isGuarded && verb === "other" && !this.gate.savepoints.open.length) due.push(this.declaration());
     for (const statement of statements) {
-      if (statement.verb === "other") this.snapshot = "application";
+      if (statement.verb === "other") this.snapshot = "work";
       else if (statement.verb === "isolate" && this.canSet(statement)) this.isolation = isolationIn(statement) ?? "";
       else if (statement.verb === "lock" && this.isTooLate(statement)) this.gate.note(LATE_LOCK);
     }
@@ -248,7 +243,7 @@ export class Postgres extends Branch {
     if (identity) await compareIdentity(this, found.join(","));
     if (!lock) return;
     await this.ask(...this.rewound(), ...lock, this.declaration());
-    this.snapshot = "application";
+    this.snapshot = "work";
     if (this.hidesLocks()) this.strongLocks = (await this.ask(STRONG_LOCKS)) ?? "0";
   }
 
@@ -289,11 +284,9 @@ export class Postgres extends Branch {
     return !this.session.showsStatements && this.keepsSnapshot();
   }
 
-  /** A block that is alone in its branch knows whether it has read before. */
   private isTooLate({ words, text }: Scanned): boolean {
     if (!this.snapshot || !this.keepsSnapshot() || WEAK_LOCK.test(words)) return false;
-    const { isRegistered, lock } = this.entry;
-    return (isRegistered || this.snapshot !== "application") && !lock?.some((one) => one.trim() === text.trim());
+    return !this.entry.lock?.some((one) => one.trim() === text.trim());
   }
 }
 

@@ -1,6 +1,6 @@
 // The open savepoints of a branch, and whose statements a rollback to each would undo.
 
-import type { Former } from "./locals";
+import type { Former } from "./locals.js";
 
 /** A block, or the callback of a transaction inside one. */
 export interface Task {

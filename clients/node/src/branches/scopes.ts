@@ -1,19 +1,17 @@
 // Carries the transaction and its block to the code that they call.
 
-import { storage } from "../common/context";
-import { shared } from "../common/shared";
-import type { Branch } from "./branch";
-import type { Fate } from "./fate";
-import { EARLIER, STRAY } from "./mistakes";
-import type { Task } from "./savepoints";
-import { onlyReads } from "./statements";
+import { storage } from "../common/context.js";
+import { shared } from "../common/shared.js";
+import type { Branch } from "./branch.js";
+import type { Fate } from "./fate.js";
+import { EARLIER, STRAY } from "./mistakes.js";
+import type { Task } from "./savepoints.js";
+import { onlyReads } from "./statements.js";
 
 interface Scope {
   state: Fate;
   branch?: Branch;
   task?: Task;
-  /** Whether it is a block at a registered mock, which has no branch. */
-  isMock?: boolean;
 }
 
 /** A branch that is taking its connection. */
@@ -62,8 +60,7 @@ export function refuseStray(): void {
 /** The error for a statement on a connection that the application has taken before the transaction. That may only read. */
 export function earlierWrite(sql: unknown): Error | undefined {
   const state = around();
-  // A copy of ebf3a2f2 does not tell which connections its branches take.
-  return state?.marksConnections && !onlyReads(sql) ? state.refuse(EARLIER) : undefined;
+  return state && !onlyReads(sql) ? state.refuse(EARLIER) : undefined;
 }
 
 export function refuseEarlierWrite(sql: unknown): void {

@@ -2,7 +2,7 @@
 // server's status shows that.
 // Old versions of MariaDB count such a wait as acknowledged, so there each cancelled statement counts as a missed one.
 
-import type { Branch } from "./branch";
+import type { Branch } from "./branch.js";
 
 // A server without semi-synchronous replication is asked again after so many milliseconds.
 const OFF_FOR = 1000;

@@ -2,8 +2,8 @@
 // To close such a connection, and to let the pool open another, would use up the server's connections.
 
 import { connect } from "node:net";
-import { ignore } from "../common/waiting";
-import type { Native } from "./driver";
+import { ignore } from "../common/waiting.js";
+import type { Native } from "./driver.js";
 
 const CANCEL_REQUEST = 80877102;
 /** In milliseconds. The last is for a dead network that keepalive does not notice. */

@@ -1,8 +1,8 @@
 // Where a branch gets its connection.
 
-import type { Database } from "../cluster/cluster";
-import type { Branch, Entry } from "./branch";
-import type { Driver, Method, Native } from "./driver";
+import type { Database } from "../cluster/cluster.js";
+import type { Branch, Entry } from "./branch.js";
+import type { Driver, Method, Native } from "./driver.js";
 
 export type BranchClass = new (entry: Entry, source: Source, database: Database) => Branch;
 
@@ -20,8 +20,6 @@ export interface Source {
 export interface Lender {
   /** Whether it is one connection, which the application can also reach without the handle. */
   isSingle?: boolean;
-  /** Whether a query past the handle goes to the caller's block. Otherwise it is refused. */
-  routes?: boolean;
   /** The connection's own methods, if they are replaced. */
   originals?: Record<string, Method>;
   acquire(): Promise<Native>;

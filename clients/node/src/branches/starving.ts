@@ -1,7 +1,7 @@
 // Ends the wait for a connection. A pooler such as PgBouncer accepts one at once, and lets its first statement wait.
 
-import { Conflict } from "../common/errors";
-import type { Branch } from "./branch";
+import { Conflict } from "../common/errors.js";
+import type { Branch } from "./branch.js";
 
 // Every so many milliseconds, a transaction that waits looks whether it must give up.
 const LOOK_EVERY = 100;

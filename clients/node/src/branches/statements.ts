@@ -1,6 +1,6 @@
 // Finds the statements that control a transaction or change a session. Inside a transaction, no function can end it.
 
-import { COMMITTED, NOT_IN_XA, ROLLED_BACK } from "./mistakes";
+import { COMMITTED, NOT_IN_XA, ROLLED_BACK } from "./mistakes.js";
 
 export interface Scanned {
   verb:

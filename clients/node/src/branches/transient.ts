@@ -1,7 +1,7 @@
 // Decides whether work that has failed is done again.
 
-import { AlreadyDone, causes, codeOf, Conflict, type Failure, serverCode, Unavailable, Unknown } from "../common/errors";
-import { shared } from "../common/shared";
+import { AlreadyDone, causes, codeOf, Conflict, type Failure, serverCode, Unavailable, Unknown } from "../common/errors.js";
+import { shared } from "../common/shared.js";
 
 // The classes of SQLSTATE for deadlocks and conflicts, and for a lack of disk, memory, connections or prepared
 // transactions. 55P03 is a lock timeout. In MariaDB and MySQL, most errors have only the SQLSTATE HY000, so their numbers count.

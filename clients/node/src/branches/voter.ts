@@ -1,8 +1,8 @@
 // A branch whose vote this process carries. The statements are the cluster's. See docs/internals/carried-votes.md.
 
-import type { Offer } from "../cluster/offers";
-import { serverCode, TriumvirError } from "../common/errors";
-import type { Mysql } from "./mysql";
+import type { Offer } from "../cluster/offers.js";
+import { serverCode, TriumvirError } from "../common/errors.js";
+import type { Mysql } from "./mysql.js";
 
 /** The connections wait so many milliseconds for the record, and for the commits. */
 export const STEP_MAX = 1000;

@@ -1,7 +1,7 @@
 // Sees the warnings of PostgreSQL. Only a warning tells that a commit's wait for the standby server was cancelled.
 
-import { shared } from "../common/shared";
-import type { Native } from "./driver";
+import { shared } from "../common/shared.js";
+import type { Native } from "./driver.js";
 
 /** By the options of a pool of postgres.js. */
 const counters = shared("warnings of postgres.js", () => new WeakMap<object, { count: number }>());

@@ -1,30 +1,28 @@
 // What a client asks the cluster, and what the answers mean.
 
-import { checkedId, checkFunction } from "../common/checks";
-import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../common/errors";
-import { document } from "../common/values";
-import { onAbort } from "../common/waiting";
-import { Clock, newId } from "./clock";
-import type { CredentialPaths } from "./credentials";
-import { changes, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange";
-import { type Offering, Offers } from "./offers";
+import { checkedId, checkFunction } from "../common/checks.js";
+import { type Answer, Conflict, Refused, shown, Unavailable, Unknown } from "../common/errors.js";
+import { document } from "../common/values.js";
+import { onAbort } from "../common/waiting.js";
+import { Clock, newId } from "./clock.js";
+import type { CredentialPaths } from "./credentials.js";
+import { changes, type Exchange, explain, type Logger, mayBeApplied, type Outcome, send } from "./exchange.js";
+import { type Offering, Offers } from "./offers.js";
 import {
   type Commit,
   DOWN,
   type Identity,
-  LEVEL,
   MALFORMED,
   type MarkerSql,
   type Next,
   type Release,
   type Signal,
   TOO_LARGE,
-} from "./protocol";
-import { predatesPaths, RELEASED_MARKERS } from "./released";
-import { Replicas } from "./replicas";
-import { needsLevel, sagaPath, stepOf } from "./saga-data";
-import { traceContext } from "./trace";
-import { Transport } from "./transport";
+} from "./protocol.js";
+import { Replicas } from "./replicas.js";
+import { sagaPath, stepOf } from "./saga-data.js";
+import { traceContext } from "./trace.js";
+import { Transport } from "./transport.js";
 
 // Before the work begins, nothing is locked, so the application can be told soon.
 const BEGIN_PATIENCE = 10_000;
@@ -40,10 +38,8 @@ export interface Settings extends CredentialPaths {
   logger?: Logger;
 }
 
-export type Log = Pick<Cluster, "warn" | "error">;
-
 type Wait = "applied" | "recorded";
-type Statements = { prepare?: string; first?: string[] };
+type Statements = { first: string[] };
 
 /** What the cluster says about a database. */
 export interface Database {
@@ -67,15 +63,13 @@ export class Cluster {
   private readonly databases = new Map<string, Database>();
   /** After so many milliseconds without an answer, a request also goes to the next replica. */
   hedge = 250;
-  /** The same for all replicas of one cluster. Those of earlier releases do not tell, nor does a new cluster at first. */
+  /** The same for all replicas of one cluster. A new cluster has none at first. */
   private id?: string;
   clock?: Clock;
   /** The last `clock`, also after a failure has put that in doubt. */
   private lastClock?: Clock;
   private markers?: Promise<unknown>;
   readonly logger: Logger;
-  /** The client's option `strict`. */
-  isStrict = false;
 
   constructor({ replicas, credentials, tokenFile, patience = 60_000, logger = console }: Settings) {
     if (typeof patience !== "number" || !(patience >= 0)) {
@@ -134,8 +128,8 @@ export class Cluster {
   /** Describes a database. Refuses other participants, and those that are down. */
   async check(participant: string, signal?: AbortSignal): Promise<Database> {
     const answer = await this.begin([participant], signal, BEGIN_WITH_OFFERS);
-    const [{ kind, identity, prepare, first, ...offering }] = answer.participants as (Database & Statements & Offering)[];
-    if (!prepare && !first?.length) {
+    const [{ kind, identity, first, ...offering }] = answer.participants as (Database & Statements & Offering)[];
+    if (!first.length) {
       throw new Refused(`${participant} (${kind}) cannot use your own transaction: use \`add\``, { answer: {} });
     }
     const expires = identity ? undefined : performance.now() + WITHOUT_IDENTITY;
@@ -229,8 +223,7 @@ export class Cluster {
   }
 
   /** The statements of local steps, by the kind of database. */
-  async markerSql(level: number): Promise<Record<string, MarkerSql>> {
-    if (level < LEVEL.fields) return RELEASED_MARKERS;
+  markerSql(): Promise<Record<string, MarkerSql>> {
     this.markers ??= this.ask({ call: "markers", method: "GET", path: "/v1/markers", body: "" }).catch((error) => {
       this.markers = undefined;
       throw error;
@@ -246,10 +239,7 @@ export class Cluster {
       // The refusal of a retry says nothing about an earlier request.
       throw new Unknown(`the change may be made, so retry the call: ${explain(answer)}`, "", answer);
     }
-    const { level, path } = exchange;
-    const isTooNew = level ? /^unknown-(path|field)$/.test(String(answer.reason)) : predatesPaths(answer, path);
-    const message = isTooNew ? `${needsLevel("this request", level)} (${answer.detail})` : explain(answer);
-    throw new Refused(message, { answer });
+    throw new Refused(explain(answer), { answer });
   }
 
   private log(level: "warn" | "error", message: string): void {

@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { createSecureContext, type SecureContext } from "node:tls";
-import { shown } from "../common/errors";
+import { shown } from "../common/errors.js";
 
 // After so many milliseconds, the next request reads the files again.
 const READ_EVERY = 1000;
@@ -103,9 +103,12 @@ export class Credentials {
 }
 
 function directoryOf(given?: string): string | undefined {
-  const { TRIUMVIR_CREDENTIALS: ours, CREDENTIALS: older } = process.env;
+  const { TRIUMVIR_CREDENTIALS: ours, CREDENTIALS: unprefixed } = process.env;
   // The application may have a variable of that name, with a secret.
-  return given || ours || (older && existsSync(join(older, "ca.crt")) ? older : undefined);
+  if (!given && !ours && unprefixed && existsSync(join(unprefixed, "ca.crt"))) {
+    throw new TypeError("set TRIUMVIR_CREDENTIALS in place of CREDENTIALS");
+  }
+  return given || ours || undefined;
 }
 
 function unreadable(tokenFile: string, cause: NodeJS.ErrnoException): TypeError {

@@ -1,14 +1,13 @@
 // Sends a request to one replica after another until the answer is final, and also to the next one while a replica is
 // silent. That is safe: requests are idempotent, unless they have `isAlone`.
 
-import { type Answer, Refused, Unavailable, Unknown } from "../common/errors";
-import { parsed } from "../common/values";
-import { Backoff } from "../common/waiting";
-import type { Cluster } from "./cluster";
-import { DOWN } from "./protocol";
-import { withFields } from "./released";
-import { Requests } from "./requests";
-import type { Reply, Request, Silence } from "./transport";
+import { type Answer, Refused, Unavailable, Unknown } from "../common/errors.js";
+import { parsed } from "../common/values.js";
+import { Backoff } from "../common/waiting.js";
+import type { Cluster } from "./cluster.js";
+import { DOWN } from "./protocol.js";
+import { Requests } from "./requests.js";
+import type { Reply, Request, Silence } from "./transport.js";
 
 /** How a transaction has ended. `expired` means that the cluster has forgotten the outcome. */
 export type Outcome = "aborted" | "committed" | "expired";
@@ -52,8 +51,6 @@ export interface Exchange extends Request {
   isUrgent?: boolean;
   /** Then the next replica is asked only after a failure, and not while one is slow. */
   isAlone?: boolean;
-  /** The feature level that has added its path or one of its fields, if that is above 9. */
-  level?: number;
   /** Whether it may have been applied. A refusal says nothing about the times before. */
   inDoubt?: boolean;
 }
@@ -142,7 +139,7 @@ function read(reply: Reply, call: Exchange["call"]): Final | (Silence & { isWron
   const { status, text } = reply;
   try {
     const answer = parsed(text) as Answer;
-    if ((status < 300 ? SIGNS[call] : "retry") in answer) return { status, answer: withFields(answer) };
+    if ((status < 300 ? SIGNS[call] : "retry") in answer) return { status, answer };
   } catch {
     // It is no JSON object.
   }

@@ -1,6 +1,6 @@
 // What the cluster offers for carrying the vote of each database.
 
-import { ignore } from "../common/waiting";
+import { ignore } from "../common/waiting.js";
 
 // For so many milliseconds, an offer is used, and the reason why there is none. That time doubles with each refusal.
 const [OFFER_FOR, REFUSAL_FOR] = [30_000, 1000];
@@ -16,15 +16,13 @@ export interface Offer {
   commit: string[];
 }
 
-/** What the cluster says about the vote of a database. One of an earlier version sends neither field. */
+/** What the cluster says about the vote of a database. */
 export interface Offering {
   carried?: Offer;
   not_carried?: string;
 }
 
 export class Offers {
-  /** Whether the cluster knows the fields of carried votes. An earlier one refuses a request that has them. */
-  isHeard = false;
   /** By database, with the time at which the cluster is asked again, and for how long a refusal is used. */
   private readonly offerings = new Map<string, Offering & { due: number; refused: number }>();
 
@@ -36,7 +34,6 @@ export class Offers {
     const refused = not_carried ? Math.min(2 * before || REFUSAL_FOR, OFFER_FOR) : 0;
     const due = performance.now() + (refused || OFFER_FOR);
     this.offerings.set(participant, { carried, not_carried, due, refused });
-    this.isHeard = Boolean(carried || not_carried);
   }
 
   /** Returns the last answer. If that is old, the cluster is asked again, but no transaction waits for it. */

@@ -1,7 +1,7 @@
 // What the package and the cluster tell each other.
 
-import type { Answer } from "../common/errors";
-import type { Written } from "../common/values";
+import type { Answer } from "../common/errors.js";
+import type { Written } from "../common/values.js";
 
 /** The code for a participant that is down. */
 export const DOWN = "TV0057";
@@ -10,21 +10,6 @@ export const DENIED = "TV0053";
 /** The code for a heuristic outcome. */
 export const ENDED_OTHERWISE = "TV0047";
 export const [TOO_LARGE, MALFORMED] = ["TV0011", "TV0012"];
-
-/** The feature levels that have changed what a worker may send. */
-export const LEVEL = {
-  sagas: 7,
-  /** It adds `next`, `fatal` and `traceback`. */
-  leases: 8,
-  /** It adds choices, heartbeats and `later`. */
-  paths: 9,
-  /** It adds `took_effect`, the numbers of heartbeats, and the SQL of markers. */
-  fields: 11,
-  /** It adds searches, the policies and pauses of schedules, and separate room for the results of waits. */
-  deploys: 12,
-  /** It adds `ahead` and `passed`. */
-  runs: 15,
-};
 
 /** The statements of local steps for one kind of database. They have placeholders such as `{table}`. */
 export type MarkerSql = Record<"find" | "insert" | "read" | "has_expired" | "delete_expired", string> &
@@ -41,13 +26,11 @@ export interface Attempt {
   key: string;
   failures: number;
   timeout_millis: number;
-  feature_level?: number;
   lease_millis?: number | null;
   step_key?: string | null;
   given_up?: boolean;
-  /** A cluster below feature level 9 sends none of these four. */
-  visit?: number | null;
-  now_millis?: number | null;
+  visit: number;
+  now_millis: number;
   progress?: unknown;
   parent?: string | null;
   traceparent?: string | null;

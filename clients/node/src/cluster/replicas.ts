@@ -1,4 +1,4 @@
-import { shown } from "../common/errors";
+import { shown } from "../common/errors.js";
 
 // The HTTP addresses of `triumvir dev`.
 const DEFAULT = "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503";
@@ -24,15 +24,16 @@ export class Replicas {
   /** The environment is read at the first use: modules often make their client before it is complete. */
   get all(): string[] {
     if (this.known) return this.known;
-    const [older, shared] = [olderVariable(), process.env.TRIUMVIR_REPLICAS];
-    if (older) return (this.known = addresses(older));
+    const { TRIUMVIR_REPLICAS: shared, REPLICAS: unprefixed } = process.env;
+    // The application may have its own variable of that name.
+    if (!shared && unprefixed?.split(",").every(address)) throw new TypeError("set TRIUMVIR_REPLICAS in place of REPLICAS");
     if (shared) this.other = addresses(shared, HTTP_ABOVE);
     return (this.known = addresses(shared || DEFAULT));
   }
 
   /** The first address that has `http://`. */
   inClearText(): string | undefined {
-    return /http:\/\/[^,\s]*/i.exec(String(this.given ?? olderVariable() ?? process.env.TRIUMVIR_REPLICAS))?.[0];
+    return /http:\/\/[^,\s]*/i.exec(String(this.given ?? process.env.TRIUMVIR_REPLICAS))?.[0];
   }
 
   /** The replica to ask first. */
@@ -103,12 +104,6 @@ export class Replicas {
   private isAvoided(replica: string): boolean {
     return performance.now() - (this.silent.get(replica) ?? -AVOIDED) < AVOIDED;
   }
-}
-
-/** The application may have its own variable of that name. */
-function olderVariable(): string | undefined {
-  const { REPLICAS: older } = process.env;
-  return older?.split(",").every(address) ? older : undefined;
 }
 
 function from(all: string[], first: number): string[] {

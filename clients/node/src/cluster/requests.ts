@@ -1,8 +1,8 @@
 // The open requests of one exchange, which has at most one at each replica.
 
-import { ignore, onAbort } from "../common/waiting";
-import type { Cluster } from "./cluster";
-import type { Reply, Request } from "./transport";
+import { ignore, onAbort } from "../common/waiting.js";
+import type { Cluster } from "./cluster.js";
+import type { Reply, Request } from "./transport.js";
 
 // A timer that does not run out, but keeps the process alive.
 const NEVER = 2 ** 31 - 1;

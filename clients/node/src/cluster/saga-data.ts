@@ -1,9 +1,7 @@
 // The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made.
 
-import { Malformed, shown, TriumvirError } from "../common/errors";
-import { fieldsOf, json } from "../common/values";
-import { type Attempt, LEVEL } from "./protocol";
-import { levelOf } from "./released";
+import { Malformed, shown } from "../common/errors.js";
+import { fieldsOf, json } from "../common/values.js";
 
 /** Tells the sagas of one kind apart. */
 export type SagaKey = string | number | bigint;
@@ -57,15 +55,6 @@ export function millis(what: string, time: number | undefined, most: number): nu
 export function delay(what: string, time: number): number {
   if (typeof time === "number" && time <= TIME_MAX) return Math.max(0, Math.ceil(time));
   throw new Malformed(`${what} is a number of milliseconds, up to 100 years: ${shown(time)}`);
-}
-
-/** An older replica could drop the fields that it does not know. */
-export function checkLevel(what: string, attempt: Attempt): void {
-  if (levelOf(attempt) < LEVEL.paths) throw new TriumvirError(needsLevel(what));
-}
-
-export function needsLevel(what: string, level = LEVEL.paths): string {
-  return `${what} needs feature level ${level}, and the cluster is below it: upgrade all replicas`;
 }
 
 export function count(what: string, number: number | undefined, most: number): number | undefined {

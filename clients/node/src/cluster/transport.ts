@@ -4,10 +4,10 @@ import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
-import { outside } from "../common/context";
-import { ignore, onAbort } from "../common/waiting";
-import { type Access, type CredentialPaths, Credentials } from "./credentials";
-import type { Replicas } from "./replicas";
+import { outside } from "../common/context.js";
+import { ignore, onAbort } from "../common/waiting.js";
+import { type Access, type CredentialPaths, Credentials } from "./credentials.js";
+import type { Replicas } from "./replicas.js";
 
 // How long a replica may take to accept a connection, and to answer: it gives up after 10 seconds itself.
 const CONNECT_TIMEOUT = 3000;
@@ -49,7 +49,7 @@ export class Transport {
       if (!address) return credentials;
       throw new TypeError(`replicas: ${address}: a token is never sent in clear text, so leave out http://`);
     };
-    // A client is often made before a test's cluster or fake, which need no token.
+    // A client is often made before a test's cluster, which needs no token.
     if (settings.tokenFile || !process.env.TRIUMVIR_TOKEN_FILE) this.#open();
   }
 
@@ -159,8 +159,7 @@ export class Transport {
   }
 
   private count(replica: string, socket: Socket): void {
-    const all = this.#sockets.get(replica) ?? new Set();
-    this.#sockets.set(replica, all.add(socket));
+    const all = this.#sockets.getOrInsertComputed(replica, () => new Set()).add(socket);
     socket.once("close", () => all.delete(socket));
   }
 }

@@ -1,10 +1,10 @@
 // Attempts that would collide again take turns. A turn is only advice, so the work goes on whatever the cluster answers.
 
 import { randomUUID } from "node:crypto";
-import type { Answer } from "../common/errors";
-import { ignore } from "../common/waiting";
-import { ABORT_PATIENCE, type Cluster } from "./cluster";
-import { DAY } from "./saga-data";
+import type { Answer } from "../common/errors.js";
+import { ignore } from "../common/waiting.js";
+import { ABORT_PATIENCE, type Cluster } from "./cluster.js";
+import { DAY } from "./saga-data.js";
 
 // A replica holds the request for about so many milliseconds at most.
 const HELD_MAX = 20_000;

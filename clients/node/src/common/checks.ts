@@ -1,7 +1,7 @@
 // Checks of arguments, also for callers without types. Ids and names end up in SQL and in URLs.
 
 import { types } from "node:util";
-import { Malformed, shown } from "./errors";
+import { Malformed, shown } from "./errors.js";
 
 /** The id in the cluster's spelling. */
 export function checkedId(id: unknown): string {

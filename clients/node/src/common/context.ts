@@ -1,7 +1,7 @@
 // The asynchronous context, which holds the scopes of the running code.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { shared } from "./shared";
+import { shared } from "./shared.js";
 
 export const storage = shared("scopes", () => new AsyncLocalStorage<readonly object[] | undefined>());
 

@@ -1,11 +1,11 @@
 import { inspect } from "node:util";
-import { shareClasses } from "./shared";
+import { shareClasses } from "./shared.js";
 
 /** A JSON document from the cluster. A replica describes all fields at `/v1/openapi.json`. */
 export interface Answer {
   /** The stable code of an error, such as `TV0057`. */
   code?: string;
-  /** A word for the error, such as `other-input`. New ones can appear. Older replicas give only some errors one. */
+  /** A word for the error, such as `other-input`. New ones can appear. */
   reason?: string;
   /** With the reason `unknown-field` or `unknown-variant`: the name or the value that the cluster does not know. */
   field?: string;

@@ -2,8 +2,8 @@
 
 import { createHash } from "node:crypto";
 import { types } from "node:util";
-import { shown } from "./errors";
-import { isText } from "./values";
+import { shown } from "./errors.js";
+import { isText } from "./values.js";
 
 /** The name of a consumer, and the id of a message. */
 export type Once = readonly [consumer: string, id: string | number | bigint | Uint8Array];

@@ -1,7 +1,6 @@
 // What all copies of the package in one process share. Bundlers such as that of Next.js make several.
 //
-// They can be of different releases, and work on each other's transactions, branches and lenders. So the members that
-// ebf3a2f2 uses must keep their names and meanings. test/copies.mjs runs that release beside this one.
+// They work on each other's transactions, branches and lenders, so they must be of the same release.
 
 /** The value that the first copy has made under this name. */
 export function shared<T>(name: string, make: () => T): T {

@@ -2,7 +2,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { types } from "node:util";
-import { shown } from "./errors";
+import { shown } from "./errors.js";
 
 /** A message for a broker. It has one of `data`, `base64` and `tombstone`. */
 export interface Message {

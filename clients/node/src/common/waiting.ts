@@ -16,11 +16,10 @@ const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
   if (!signal || signal.aborted) return ignore;
-  const all = listeners.get(signal) ?? new Set();
-  if (!listeners.has(signal)) {
-    listeners.set(signal, all);
+  const all: Set<() => void> = listeners.getOrInsertComputed(signal, () => {
     signal.addEventListener("abort", () => all.forEach((one) => one()), { once: true });
-  }
+    return new Set();
+  });
   all.add(listener);
   return () => all.delete(listener);
 }

@@ -1,6 +1,6 @@
 // Wraps Drizzle, so that the package sees when one of its builders runs.
 
-import type { Native } from "../branches/driver";
+import type { Native } from "../branches/driver.js";
 
 const PROMISE = new Set<unknown>(["then", "catch", "finally"]);
 // An object with one of these methods can lead to a query.

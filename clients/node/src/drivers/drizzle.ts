@@ -1,14 +1,14 @@
 // Drizzle, on pg, mysql2 or postgres.js. The handle wraps its transaction, so that each builder runs through the gate.
 
-import { type Library, type Native, oneByOne } from "../branches/driver";
-import { noteOpened } from "../branches/scopes";
-import { bound } from "../common/context";
-import { observed, type Sender } from "./builders";
-import { single, survive } from "./lenders";
-import { Level } from "./levels";
-import { isGuarded, postgresJs } from "./postgres-js";
-import { guardedLender, shapeOf } from "./shapes";
-import { followed } from "./streams";
+import { type Library, type Native, oneByOne } from "../branches/driver.js";
+import { noteOpened } from "../branches/scopes.js";
+import { bound } from "../common/context.js";
+import { observed, type Sender } from "./builders.js";
+import { single, survive } from "./lenders.js";
+import { Level } from "./levels.js";
+import { isGuarded, postgresJs } from "./postgres-js.js";
+import { guardedLender, shapeOf } from "./shapes.js";
+import { followed } from "./streams.js";
 
 const UNKNOWN = "\0";
 

@@ -1,9 +1,9 @@
 // The types of what blocks get.
 
-import type { Driver, Native } from "../branches/driver";
+import type { Driver, Native } from "../branches/driver.js";
 
-/** What a block gets: a connection for a pool, and otherwise an object like the one that was passed. */
-export type ConnectionOf<D> = D extends { getConnection(): Promise<infer C> }
+/** A connection for a pool, and otherwise the object itself. */
+type ConnectionOf<D> = D extends { getConnection(): Promise<infer C> }
   ? C
   : D extends { getConnection(callback: (error: Native, connection: infer C) => Native): void }
     ? C

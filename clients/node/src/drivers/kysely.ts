@@ -1,10 +1,10 @@
 // Kysely. The handle is another Kysely, whose dialect sends all statements through the gate to one connection.
 
-import { EVICT, type Gate, type Library, type Native, oneByOne } from "../branches/driver";
-import type { BranchGate } from "../branches/gate";
-import { refuseStray } from "../branches/scopes";
-import { IS_HANDLE } from "./native";
-import { followed } from "./streams";
+import { EVICT, type Gate, type Library, type Native, oneByOne } from "../branches/driver.js";
+import type { BranchGate } from "../branches/gate.js";
+import { refuseStray } from "../branches/scopes.js";
+import { IS_HANDLE } from "./native.js";
+import { followed } from "./streams.js";
 
 const IS_GUARD = Symbol.for("triumvir.guard");
 const GUARD = {
@@ -80,8 +80,7 @@ function handleOf(db: Native, executor: Native, connection: Native, gate: Gate):
         }),
       streamQuery(...args: unknown[]): unknown {
         const open = () => connection.streamQuery(...args);
-        const isFollowed = !isPostgres(executor) && (gate as BranchGate).state.cluster.isStrict;
-        return isFollowed ? followed(gate as BranchGate, open, lent) : (gate.check(), open());
+        return isPostgres(executor) ? (gate.check(), open()) : followed(gate as BranchGate, open, lent);
       },
     };
     return lent;

@@ -1,8 +1,8 @@
 // A library gives each transaction a handle of its own. Inside a block, all of them lead to one connection.
 
-import type { Gate } from "../branches/driver";
-import type { BranchGate } from "../branches/gate";
-import { LEFT_OVER, OUTER_HANDLE } from "../branches/mistakes";
+import type { Gate } from "../branches/driver.js";
+import type { BranchGate } from "../branches/gate.js";
+import { LEFT_OVER, OUTER_HANDLE } from "../branches/mistakes.js";
 
 /** One handle: that of the blocks, or that of a transaction inside one. */
 export class Level {

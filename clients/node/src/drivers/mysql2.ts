@@ -1,10 +1,10 @@
 // The connections of mysql2.
 
 import { EventEmitter } from "node:events";
-import { firstValue, type Method, type Native } from "../branches/driver";
-import { CLOSED, FAILED, OUTLIVES } from "../branches/mistakes";
-import { ignore } from "../common/waiting";
-import type { Loan, Wire } from "./native";
+import { firstValue, type Method, type Native } from "../branches/driver.js";
+import { CLOSED, FAILED, OUTLIVES } from "../branches/mistakes.js";
+import { ignore } from "../common/waiting.js";
+import type { Loan, Wire } from "./native.js";
 
 // Past the application's options for rows.
 const AS_TEXT = { rowsAsArray: true, nestTables: false, typeCast: (field: Native) => field.string("utf8") };

@@ -1,12 +1,12 @@
 // A session on one connection of pg or mysql2, whose statements the gate sees below any library.
 
-import type { Driver, Method, Native, Session } from "../branches/driver";
-import type { Fate } from "../branches/fate";
-import type { BranchGate } from "../branches/gate";
-import { SHARED } from "../branches/mistakes";
-import type { Lender } from "../branches/source";
-import { NotPrepared } from "../common/errors";
-import { shared } from "../common/shared";
+import type { Driver, Method, Native } from "../branches/driver.js";
+import type { Fate } from "../branches/fate.js";
+import type { BranchGate } from "../branches/gate.js";
+import { SHARED } from "../branches/mistakes.js";
+import type { Lender } from "../branches/source.js";
+import { NotPrepared } from "../common/errors.js";
+import { shared } from "../common/shared.js";
 
 /** How to talk to the connections of pg, or of mysql2. */
 export interface Wire {
@@ -31,13 +31,6 @@ export interface Loan {
   lender: Lender;
   /** Calls the driver's own method. */
   call(name: string, ...args: unknown[]): Native;
-}
-
-export interface NativeSession extends Session {
-  /** Whether `query` sends all its statements as one message. */
-  joinsStatements: true;
-  /** Returns another handle for the same connection. */
-  lend(): Native;
 }
 
 /** The connections that are in a block now, each with a function to call when it is free. */
@@ -65,11 +58,9 @@ export function nativeDriver(wire: Wire, lender: Lender, wrap: (lend: () => Nati
       };
       // A pool's users believe that each has its own connection.
       const main = lender.isSingle && lend();
-      const lendAgain = main ? () => main : lend;
       const watch = watched(wire, connection, gate as BranchGate, (...args) => call("query", ...args));
       try {
-        const session: NativeSession = { ...watch.session, handle: wrap(lendAgain), lend: lendAgain };
-        await work(session);
+        await work({ ...watch.session, handle: wrap(main ? () => main : lend) });
       } finally {
         owners.delete(connection);
         lender.release(connection, watch.end());
@@ -88,7 +79,8 @@ export function watched(wire: Wire, connection: Native, gate: BranchGate, send: 
   return {
     session: {
       connection,
-      joinsStatements: true as const,
+      // `query` sends all its statements as one message.
+      joinsStatements: true,
       showsStatements: true,
       query: (statements: readonly string[]) => wire.query(send, statements),
       close: () => ((isClosed = true), wire.close(connection, gate.isBusy || Boolean(gate.lost))),

@@ -1,10 +1,10 @@
 // A rollback does not undo what an attempt has done to an ORM's objects. So a retry could lose or double their writes.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Native } from "../branches/driver";
-import type { Save } from "../branches/fate";
-import type { BranchGate } from "../branches/gate";
-import { SAVED_BEFORE } from "../branches/mistakes";
+import type { Native } from "../branches/driver.js";
+import type { Save } from "../branches/fate.js";
+import type { BranchGate } from "../branches/gate.js";
+import { SAVED_BEFORE } from "../branches/mistakes.js";
 
 /** Notes that the object is saved now. Throws if it still has the changes of a failed attempt. */
 export function noteSave(gate: BranchGate, object: object, name: string, values: object, origin?: object): Save {

@@ -4,13 +4,12 @@
 // ROLLBACK there would undo it. So a row that is written to a pool is committed here, or refused.
 
 import { promisify } from "node:util";
-import type { Method, Native } from "../branches/driver";
-import { scopes } from "../branches/scopes";
-import { Malformed } from "../common/errors";
-import { around, raw } from "./kysely";
-import { IS_HANDLE } from "./native";
-import { UNLIMITED } from "./prisma";
-import { shapeOf } from "./shapes";
+import type { Method, Native } from "../branches/driver.js";
+import { Malformed } from "../common/errors.js";
+import { around, raw } from "./kysely.js";
+import { IS_HANDLE } from "./native.js";
+import { UNLIMITED } from "./prisma.js";
+import { shapeOf } from "./shapes.js";
 
 // A flag in the status of MariaDB and MySQL.
 const AUTOCOMMIT = 2;
@@ -167,8 +166,7 @@ function needsAutocommit(kysely: Native): boolean {
   const executor = kysely.getExecutor?.();
   // Of the two servers, only PostgreSQL has transactional DDL.
   if (!executor || kysely.isTransaction || executor.adapter.supportsTransactionalDdl) return false;
-  const mayBeRouted = scopes().some(({ branch }) => branch?.source.lender?.routes && !branch.entry.isRegistered);
-  return !mayBeRouted && !executor.plugins.some((one: Native) => one[IS_HANDLE]);
+  return !executor.plugins.some((one: Native) => one[IS_HANDLE]);
 }
 
 /** A Kysely on one connection looks like one on a pool, so a COMMIT could end a transaction of the application. */

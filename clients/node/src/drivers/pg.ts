@@ -1,10 +1,10 @@
 // The connections of pg.
 
-import { firstValue, isSelect, type Method, type Native } from "../branches/driver";
-import { CLOSED } from "../branches/mistakes";
-import { bound } from "../common/context";
-import { ignore } from "../common/waiting";
-import type { Loan, Wire } from "./native";
+import { firstValue, isSelect, type Method, type Native } from "../branches/driver.js";
+import { CLOSED } from "../branches/mistakes.js";
+import { bound } from "../common/context.js";
+import { ignore } from "../common/waiting.js";
+import type { Loan, Wire } from "./native.js";
 
 // Past the application's parsers.
 const AS_TEXT = { getTypeParser: () => String };

@@ -1,9 +1,9 @@
 // postgres.js. Its queries are lazy, and may be fragments of others. So each passes the gate when it is awaited.
 
-import { type Library, type Method, type Native, oneByOne } from "../branches/driver";
-import { noteOpened, opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
-import { ignore } from "../common/waiting";
-import { Level } from "./levels";
+import { type Library, type Method, type Native, oneByOne } from "../branches/driver.js";
+import { noteOpened, opening, refuseEarlierWrite, refuseStray } from "../branches/scopes.js";
+import { ignore } from "../common/waiting.js";
+import { Level } from "./levels.js";
 
 const IS_GUARDED = Symbol.for("triumvir.guard");
 const PROMISE = new Set<unknown>(["then", "catch", "finally"]);

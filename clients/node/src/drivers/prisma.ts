@@ -1,11 +1,11 @@
 // Prisma 7, with a driver adapter. A client extension shows each operation to the gate.
 
-import { EVICT, type Gate, isSelect, type Library, type Native, oneByOne } from "../branches/driver";
-import { STRAY } from "../branches/mistakes";
-import { around, noteOpened, refuseStray } from "../branches/scopes";
-import { outside } from "../common/context";
-import { shared } from "../common/shared";
-import { Level } from "./levels";
+import { EVICT, type Gate, isSelect, type Library, type Native, oneByOne } from "../branches/driver.js";
+import { STRAY } from "../branches/mistakes.js";
+import { around, noteOpened, refuseStray } from "../branches/scopes.js";
+import { outside } from "../common/context.js";
+import { shared } from "../common/shared.js";
+import { Level } from "./levels.js";
 
 // Prisma would end its transaction after five seconds, and wait only two for a connection.
 export const UNLIMITED = { timeout: 2 ** 31 - 1, maxWait: 2 ** 31 - 1 };

@@ -1,13 +1,13 @@
 // Prisma 8, on a guarded pool of pg. The gate sees the statements at the connection that Prisma's transaction has taken.
 
-import type { Library, Native, Session } from "../branches/driver";
-import { shownId } from "../branches/fate";
-import type { BranchGate } from "../branches/gate";
-import { opening } from "../branches/scopes";
-import { Unknown } from "../common/errors";
-import { Level } from "./levels";
-import { watched } from "./native";
-import { gatedQuery, pg } from "./pg";
+import type { Library, Native, Session } from "../branches/driver.js";
+import { shownId } from "../branches/fate.js";
+import type { BranchGate } from "../branches/gate.js";
+import { opening } from "../branches/scopes.js";
+import { Unknown } from "../common/errors.js";
+import { Level } from "./levels.js";
+import { watched } from "./native.js";
+import { gatedQuery, pg } from "./pg.js";
 
 const NEEDS_POOL =
   "Prisma 8 needs a guarded pool in place of its `url`. Register `postgres({ contract, pg: guarded(new pg.Pool(…)) })`, " +

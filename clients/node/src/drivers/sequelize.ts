@@ -1,12 +1,12 @@
 // Sequelize 6. Its methods `query` and `transaction` are wrapped, so that the queries of a branch pass the gate.
 
-import { isSelect, type Library, type Method, type Native, oneByOne } from "../branches/driver";
-import type { Save } from "../branches/fate";
-import { TEMPORARY_FUNCTION } from "../branches/mistakes";
-import { refuseEarlierWrite, refuseStray } from "../branches/scopes";
-import { shared } from "../common/shared";
-import { Level } from "./levels";
-import { markUnstored, noteSave } from "./objects";
+import { isSelect, type Library, type Method, type Native, oneByOne } from "../branches/driver.js";
+import type { Save } from "../branches/fate.js";
+import { TEMPORARY_FUNCTION } from "../branches/mistakes.js";
+import { refuseEarlierWrite, refuseStray } from "../branches/scopes.js";
+import { shared } from "../common/shared.js";
+import { Level } from "./levels.js";
+import { markUnstored, noteSave } from "./objects.js";
 
 const KINDS: Partial<Record<string, "postgres" | "mariadb">> = {
   postgres: "postgres",

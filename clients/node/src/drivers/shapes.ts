@@ -1,11 +1,11 @@
 // Recognises pg and mysql2, also below Knex and Drizzle. By properties and not by class, so that none is imported.
 
-import type { Native } from "../branches/driver";
-import type { Lender } from "../branches/source";
-import { knexPool, lenders, mysqlPool, pgPool, type Pool, single } from "./lenders";
-import { mysql2 } from "./mysql2";
-import { IS_HANDLE, type Wire } from "./native";
-import { pg } from "./pg";
+import type { Native } from "../branches/driver.js";
+import type { Lender } from "../branches/source.js";
+import { knexPool, lenders, mysqlPool, pgPool, type Pool, single } from "./lenders.js";
+import { mysql2 } from "./mysql2.js";
+import { IS_HANDLE, type Wire } from "./native.js";
+import { pg } from "./pg.js";
 
 export interface Shape {
   /** The pool or connection below all wrappers. */
@@ -43,7 +43,7 @@ export function guardedLender({ core, wire, pool }: Shape): Lender {
   let lender = lenders.get(core);
   if (!lender) {
     lenders.set(core, (lender = pool.lender(core)));
-    pool.guard(core, lender, wire);
+    pool.guard(core, wire, lender);
   }
   return lender;
 }

@@ -1,19 +1,19 @@
 // Finds the driver for what the application registers.
 
-import type { Library, Native } from "../branches/driver";
-import { SHARED } from "../branches/mistakes";
-import type { Source } from "../branches/source";
-import { NotPrepared } from "../common/errors";
-import { drizzle } from "./drizzle";
-import { kysely } from "./kysely";
-import { single } from "./lenders";
-import { IS_HANDLE, nativeDriver } from "./native";
-import { postgresJs } from "./postgres-js";
-import { prisma } from "./prisma";
-import { prisma8 } from "./prisma8";
-import { sequelize } from "./sequelize";
-import { guardedLender, shapeOf } from "./shapes";
-import { typeorm } from "./typeorm";
+import type { Library, Native } from "../branches/driver.js";
+import { SHARED } from "../branches/mistakes.js";
+import type { Source } from "../branches/source.js";
+import { NotPrepared } from "../common/errors.js";
+import { drizzle } from "./drizzle.js";
+import { kysely } from "./kysely.js";
+import { single } from "./lenders.js";
+import { IS_HANDLE, nativeDriver } from "./native.js";
+import { postgresJs } from "./postgres-js.js";
+import { prisma } from "./prisma.js";
+import { prisma8 } from "./prisma8.js";
+import { sequelize } from "./sequelize.js";
+import { guardedLender, shapeOf } from "./shapes.js";
+import { typeorm } from "./typeorm.js";
 
 const LIBRARIES: Library[] = [prisma, prisma8, drizzle, typeorm, sequelize, kysely, postgresJs];
 // It does not show the object, which may have a password.
@@ -39,18 +39,15 @@ export function guarded<D extends object>(database: D): D {
 }
 
 /** For a registered database. */
-export function registeredSource(database: Native, mayBeMock: boolean): Source | undefined {
-  const source = knownSources.get(database) ?? newSource(database);
-  if (source) knownSources.set(database, source);
-  else if (!mayBeMock || "then" in database) throw new TypeError(UNSUPPORTED);
-  return source;
+export function registeredSource(database: object): Source {
+  return knownSources.getOrInsertComputed(database, newSource);
 }
 
-function newSource(database: Native): Source | undefined {
+function newSource(database: Native): Source {
   const driver = typeof database.withSession === "function" ? database : libraryOf(database)?.driver(database);
   if (driver) return { driver, origin: database };
   const shape = shapeOf(database);
-  if (!shape) return undefined;
+  if (!shape) throw new TypeError(UNSUPPORTED);
   if (shape.core[IS_HANDLE]) throw new NotPrepared(SHARED);
   // Others must not use a single connection while a transaction has it.
   const lender = shape.pool === single ? guardedLender(shape) : shape.pool.lender(shape.core);

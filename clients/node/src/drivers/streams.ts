@@ -1,18 +1,9 @@
-// MariaDB and MySQL go on after a statement has failed, so the gate of a strict client sees the errors of streams, too.
+// MariaDB and MySQL go on after a statement has failed, so the gate sees the errors of streams, too.
 
-import type { BranchGate } from "../branches/gate";
+import type { BranchGate } from "../branches/gate.js";
 
-/** Returns the rows of the stream that `open` returns. */
-export function followed<Row>(
-  gate: BranchGate,
-  open: () => AsyncIterableIterator<Row>,
-  connection?: object,
-): AsyncIterableIterator<Row> {
-  return gate.state.cluster.isStrict ? reporting(gate, open, connection) : open();
-}
-
-/** Tells the gate how the stream's statement ends. */
-async function* reporting<Row>(gate: BranchGate, open: () => AsyncIterator<Row>, connection?: object): AsyncGenerator<Row> {
+/** Returns the rows of the stream that `open` returns, and tells the gate how its statement ends. */
+export async function* followed<Row>(gate: BranchGate, open: () => AsyncIterator<Row>, connection?: object): AsyncGenerator<Row> {
   const fail = gate.follow(connection);
   const rows = open();
   let hasFailed = false;

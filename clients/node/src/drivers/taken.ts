@@ -1,11 +1,11 @@
 // Guards the connections that the application has taken from a pool for itself. A library may keep one in its own
 // context, and send the writes of a distributed transaction to it.
 
-import type { Method, Native } from "../branches/driver";
-import { around, earlierWrite, opening } from "../branches/scopes";
-import { bound } from "../common/context";
-import { shared } from "../common/shared";
-import { owners, type Wire } from "./native";
+import type { Method, Native } from "../branches/driver.js";
+import { earlierWrite, opening } from "../branches/scopes.js";
+import { bound } from "../common/context.js";
+import { shared } from "../common/shared.js";
+import { owners, type Wire } from "./native.js";
 
 /** By the connections whose methods are wrapped: whether the application was the last to take it, and not a branch. */
 const isTaken = shared("taken connections", () => new WeakMap<object, boolean>());
@@ -41,7 +41,7 @@ function withGuardedStatement(callback: Method, sql: unknown, wire: Wire): Metho
     if (statement && !Object.hasOwn(statement, "execute")) {
       const execute = statement.execute.bind(statement);
       statement.execute = (...args: unknown[]) => {
-        const refusal = around()?.cluster.isStrict && earlierWrite(sql);
+        const refusal = earlierWrite(sql);
         return refusal ? wire.fail(args, refusal) : execute(...args);
       };
     }

@@ -1,15 +1,15 @@
 // TypeORM. The branch has a query runner of its own, whose statements pass the gate.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { Library, Method, Native } from "../branches/driver";
-import type { BranchGate } from "../branches/gate";
-import { opening, refuseEarlierWrite, refuseStray } from "../branches/scopes";
-import { ignore } from "../common/waiting";
-import { Level } from "./levels";
-import { mysql2 } from "./mysql2";
-import { watched, type Wire } from "./native";
-import { noteSave } from "./objects";
-import { pg } from "./pg";
+import type { Library, Method, Native } from "../branches/driver.js";
+import type { BranchGate } from "../branches/gate.js";
+import { opening, refuseEarlierWrite, refuseStray } from "../branches/scopes.js";
+import { ignore } from "../common/waiting.js";
+import { Level } from "./levels.js";
+import { mysql2 } from "./mysql2.js";
+import { watched, type Wire } from "./native.js";
+import { noteSave } from "./objects.js";
+import { pg } from "./pg.js";
 
 const WIRES: Partial<Record<string, Wire>> = { postgres: pg, mysql: mysql2, mariadb: mysql2 };
 /** The inner transaction whose statement or event runs now. Subscribers get the branch's own manager also there. */

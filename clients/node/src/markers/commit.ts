@@ -1,14 +1,14 @@
 // One key in the table `triumvir_commit`, by the rules of docs/internals/one-phase.md.
 
-import type { Branch } from "../branches/branch";
-import { millisOf } from "../cluster/clock";
-import type { Outcome } from "../cluster/exchange";
-import type { MarkerSql } from "../cluster/protocol";
-import { Conflict, serverCode, shown, TriumvirError, Unknown } from "../common/errors";
-import { Backoff, CLEANUP, ignore, onAbort } from "../common/waiting";
-import STATEMENTS from "./one-phase.json";
-import { isPostgres, type Side } from "./side";
-import { has, MarkerTable, NO_ID } from "./table";
+import type { Branch } from "../branches/branch.js";
+import { millisOf } from "../cluster/clock.js";
+import type { Outcome } from "../cluster/exchange.js";
+import type { MarkerSql } from "../cluster/protocol.js";
+import { Conflict, serverCode, shown, TriumvirError, Unknown } from "../common/errors.js";
+import { Backoff, CLEANUP, ignore, onAbort } from "../common/waiting.js";
+import STATEMENTS from "./one-phase.json" with { type: "json" };
+import { isPostgres, type Side } from "./side.js";
+import { has, MarkerTable, NO_ID } from "./table.js";
 
 // For how many milliseconds a row is kept. Both inserts are impossible after an hour.
 const KEPT_FOR = 90 * 60_000;

@@ -1,6 +1,6 @@
 // The keys of one-phase commits, and the ids `DATABASE/KEY`.
 
-import { newId } from "../cluster/clock";
+import { newId } from "../cluster/clock.js";
 
 const ID = /^([a-z0-9-]{1,40})\/([0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12})$/;
 

@@ -1,13 +1,13 @@
 // Transactions of the package itself at the database of a local step or a one-phase commit.
 
-import { branchFor } from "../branches";
-import type { Branch } from "../branches/branch";
-import { Fate, type StepLimits } from "../branches/fate";
-import type { Source } from "../branches/source";
-import { newId } from "../cluster/clock";
-import type { Cluster } from "../cluster/cluster";
-import { abortable, onAbort } from "../common/waiting";
-import { registeredSource } from "../drivers/sources";
+import { branchFor } from "../branches/index.js";
+import type { Branch } from "../branches/branch.js";
+import { Fate, type StepLimits } from "../branches/fate.js";
+import type { Source } from "../branches/source.js";
+import { newId } from "../cluster/clock.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { abortable, onAbort } from "../common/waiting.js";
+import { registeredSource } from "../drivers/sources.js";
 
 type Isolation = "read committed" | "repeatable read";
 
@@ -25,7 +25,7 @@ export class Side {
   }
 
   get source(): Source {
-    return registeredSource(this.registry[this.name], false) as Source;
+    return registeredSource(this.registry[this.name]);
   }
 
   /** Gives `work` a connection. What it does not commit is rolled back. */
@@ -33,7 +33,7 @@ export class Side {
     const state = Object.assign(new Fate(this.cluster, newId(Date.now())), { step: this.step });
     let branch: Branch | undefined;
     const whole = async () => {
-      branch = await branchFor({ state, participant: this.name, isRegistered: true, isolation }, this.source);
+      branch = await branchFor({ state, participant: this.name, isolation }, this.source);
       try {
         signal.throwIfAborted();
         await branch.open((waited) => (this.onWait?.(waited), false));

@@ -2,10 +2,10 @@
 // Drivers take no parameters from the package, so the values are written into the text.
 
 import { randomUUID } from "node:crypto";
-import type { Branch } from "../branches/branch";
-import type { MarkerSql } from "../cluster/protocol";
-import { serverCode, shown } from "../common/errors";
-import { isPostgres, type Side } from "./side";
+import type { Branch } from "../branches/branch.js";
+import type { MarkerSql } from "../cluster/protocol.js";
+import { serverCode, shown } from "../common/errors.js";
+import { isPostgres, type Side } from "./side.js";
 
 // With a binary log of statements, InnoDB refuses writes at READ COMMITTED.
 const NEEDS_ROW_LOG = /^1665$/;

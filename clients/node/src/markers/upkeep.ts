@@ -1,15 +1,15 @@
 // What a client knows about the table `triumvir_commit` of one database, and how it keeps that table small.
 
-import type { Source } from "../branches/source";
-import { isTransient, noteErrorOfBlock } from "../branches/transient";
-import type { Cluster, Database } from "../cluster/cluster";
-import { causes, Conflict, NotPrepared, serverCode, shown } from "../common/errors";
-import { CLEANUP } from "../common/waiting";
-import { CommitMarker } from "./commit";
-import { newKey } from "./keys";
-import STATEMENTS from "./one-phase.json";
-import { Side } from "./side";
-import { DENIED, has, NO_ID, NO_TABLE } from "./table";
+import type { Source } from "../branches/source.js";
+import { isTransient, noteErrorOfBlock } from "../branches/transient.js";
+import type { Cluster, Database } from "../cluster/cluster.js";
+import { causes, Conflict, NotPrepared, serverCode, shown } from "../common/errors.js";
+import { CLEANUP } from "../common/waiting.js";
+import { CommitMarker } from "./commit.js";
+import { newKey } from "./keys.js";
+import STATEMENTS from "./one-phase.json" with { type: "json" };
+import { Side } from "./side.js";
+import { DENIED, has, NO_ID, NO_TABLE } from "./table.js";
 
 // In milliseconds. A database that lacks the table is tried again, and warned of, once in the first.
 const [MINUTE, SIDE_TIMEOUT] = [60_000, 30_000];
@@ -39,12 +39,12 @@ export class Upkeep {
   private constructor(private readonly side: Side) {}
 
   static of(cluster: Cluster, name: string, database: object, source: Source): Upkeep {
-    const all = known.get(cluster) ?? new Map<string, Upkeep>();
+    const all = known.getOrInsertComputed(cluster, () => new Map());
     const found = all.get(name);
     // Another client of the transaction may have registered another object under this name.
     if (found?.side.source === source) return found;
     const upkeep = new Upkeep(sideAt(cluster, name, database));
-    known.set(cluster, all.set(name, upkeep));
+    all.set(name, upkeep);
     return upkeep;
   }
 

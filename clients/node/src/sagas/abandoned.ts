@@ -1,7 +1,7 @@
 // The functions that still run although their attempts have ended. They hold no slot, but memory and sockets.
 
-import type { Log } from "../cluster/cluster";
-import { ignore } from "../common/waiting";
+import type { Cluster } from "../cluster/cluster.js";
+import { ignore } from "../common/waiting.js";
 
 const FOR_EACH_SLOT = 8;
 const FOR_EACH_KEY = 3;
@@ -13,7 +13,7 @@ export class Abandoned {
   private readonly most: number;
 
   constructor(
-    private readonly log: Log,
+    private readonly cluster: Cluster,
     private readonly kind: string,
     concurrency: number,
   ) {
@@ -33,9 +33,9 @@ export class Abandoned {
   add(key: string, what: string, running: Promise<unknown>): void {
     this.change(key, 1);
     running.catch(ignore).then(() => this.change(key, -1));
-    this.log.warn(`${what} still runs after its attempt has ended: pass its \`signal\` to whatever it waits for`);
+    this.cluster.warn(`${what} still runs after its attempt has ended: pass its \`signal\` to whatever it waits for`);
     if (this.total !== this.most) return;
-    this.log.error(`the worker for ${this.kind} takes no more steps until one of ${this.most} hanging runs ends`);
+    this.cluster.error(`the worker for ${this.kind} takes no more steps until one of ${this.most} hanging runs ends`);
   }
 
   private change(key: string, by: number): void {

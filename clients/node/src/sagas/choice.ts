@@ -1,13 +1,13 @@
 // What the function of a step chooses: the next step, its time, and children.
 
 import { types } from "node:util";
-import type { Attempt } from "../cluster/protocol";
-import { checkLevel, delay, kindOf, type SagaKey, sagaName, TIME_MAX, written } from "../cluster/saga-data";
-import { Malformed, shown } from "../common/errors";
-import { document } from "../common/values";
-import type { State } from "../transaction/state";
-import type { Declared } from "./plan";
-import { Incurable } from "./release";
+import type { Attempt } from "../cluster/protocol.js";
+import { delay, kindOf, type SagaKey, sagaName, TIME_MAX, written } from "../cluster/saga-data.js";
+import { Malformed, shown } from "../common/errors.js";
+import { document } from "../common/values.js";
+import type { State } from "../transaction/state.js";
+import type { Declared } from "./plan.js";
+import { Incurable } from "./release.js";
 
 const CHILDREN_MAX = 1000;
 const INPUTS_MAX = 1024 * 1024;
@@ -45,7 +45,7 @@ export class Choice {
   wakeAt(time: Date | number): void {
     this.make("wakeAt", () => {
       const at = types.isDate(time) ? time.getTime() : time;
-      if (!Number.isFinite(at) || at > Number(this.attempt.now_millis) + TIME_MAX) {
+      if (!Number.isFinite(at) || at > this.attempt.now_millis + TIME_MAX) {
         throw new Malformed(`the time is a Date or milliseconds since 1970, at most 100 years ahead: ${shown(time)}`);
       }
       this.timer = { at_millis: String(Math.max(0, Math.ceil(at))) };
@@ -79,7 +79,6 @@ export class Choice {
     const what = `\`${method}\``;
     if (this.isClosed) throw this.state.refuse(`${what} comes after the step's function has returned`);
     this.state.require(what, () => {
-      checkLevel(what, this.attempt);
       try {
         if (this.attempt.undo) throw new Malformed("a compensation cannot choose a step, set a timer or start a child");
         change();

@@ -2,15 +2,13 @@
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
-import type { Engine } from "../branches/fate";
-import type { Log } from "../cluster/cluster";
-import { type Attempt, LEVEL, type Next } from "../cluster/protocol";
-import { predatesLeases } from "../cluster/released";
-import { CONTROL, millis } from "../cluster/saga-data";
-import { type Answer, Malformed, Refused, shown } from "../common/errors";
-import { Seldom } from "../common/waiting";
-import type { Declaration } from "./plan";
-import type { WorkOptions } from "./worker";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Attempt, Next } from "../cluster/protocol.js";
+import { CONTROL, millis } from "../cluster/saga-data.js";
+import { type Answer, Malformed, shown } from "../common/errors.js";
+import { Seldom } from "../common/waiting.js";
+import type { Declaration } from "./plan.js";
+import type { WorkOptions } from "./worker.js";
 
 // A worker that stops awaits the answer to its claim: a lost attempt would hold its saga, and count as a failure.
 const CLAIM_WAIT = 1000;
@@ -18,8 +16,6 @@ const CLAIM_WAIT = 1000;
 const OVERDUE = 1000;
 const NAME_MAX = 128;
 const [LEASE_MIN, LEASE_DEFAULT, LEASE_MAX] = [500, 2000, 300_000];
-// For how long replicas of 634e3262 get the claim that they know, after they have refused today's.
-const FALLBACK = 60_000;
 
 /** Two replicas that get the same text can answer with the same attempt, which must run only once. */
 interface Ticket {
@@ -33,18 +29,13 @@ const newTicket = (): Ticket => ({ text: randomUUID(), taken: [] });
 export class Claims {
   readonly lease: number;
   wasAccepted = false;
-  /** The feature level of the last attempt, or 0 after a replica has refused a claim as too new. */
-  level = 0;
-  private readonly old: string;
   /** The body of a claim, up to its `claim` text. */
   private head: string;
-  private oldUntil = -Infinity;
   private notice?: unknown;
   private readonly notices = new Seldom();
 
   constructor(
-    readonly cluster: Engine,
-    private readonly log: Log,
+    readonly cluster: Cluster,
     private readonly kind: string,
     plan: Declaration,
     private readonly options: WorkOptions,
@@ -56,7 +47,6 @@ export class Claims {
     }
     this.lease = millis("`lease`", options.lease, LEASE_MAX) ?? LEASE_DEFAULT;
     if (this.lease < LEASE_MIN) throw new Malformed(`\`lease\` is at least ${LEASE_MIN} milliseconds: ${this.lease}`);
-    this.old = JSON.stringify(plan);
     this.head = JSON.stringify({ ...plan, worker, lease_millis: this.lease }).slice(0, -1);
   }
 
@@ -71,43 +61,23 @@ export class Claims {
 
   /** It asks only one replica, because the worker must see when it is to stop. */
   async ask(text: string): Promise<Answer> {
-    const { cluster, ahead } = this;
-    const isOld = performance.now() < this.oldUntil;
-    const body = isOld ? this.old : `${this.head}${ahead},"claim":"${text}"}`;
+    const body = `${this.head}${this.ahead},"claim":"${text}"}`;
     const path = `/v1/claims/${this.kind}?wait=${CLAIM_WAIT}ms`;
-    // The fake loses no answer.
-    const signal = cluster.standIn && this.options.signal;
-    try {
-      const answer = await cluster.ask({
-        call: "claim",
-        method: "POST",
-        path,
-        body,
-        patience: 0,
-        wait: Infinity,
-        signal,
-      });
-      this.wasAccepted = true;
-      this.note(answer.notice);
-      return answer;
-    } catch (error) {
-      if (isOld || !(error instanceof Refused) || !/^unknown-(field|variant)$/.test(String(error.answer?.reason))) throw error;
-      this.level = 0;
-      if (predatesLeases(error.answer)) this.oldUntil = performance.now() + FALLBACK;
-      else if (!ahead) throw error;
-      return this.ask(text);
-    }
+    const answer = await this.cluster.ask({ call: "claim", method: "POST", path, body, patience: 0, wait: Infinity });
+    this.wasAccepted = true;
+    this.note(answer.notice);
+    return answer;
   }
 
-  /** The field that asks for a run. Replicas below its feature level refuse it. */
+  /** The field that asks for a run. */
   private get ahead(): string {
-    return this.level >= LEVEL.runs && this.writesMarkers() ? ',"ahead":true' : "";
+    return this.writesMarkers() ? ',"ahead":true' : "";
   }
 
   private note(notice: unknown): void {
     if (notice === this.notice || (notice && !this.notices.isDue())) return;
     this.notice = notice;
-    if (notice) this.log.warn(`the worker for ${this.kind}: ${notice}`);
+    if (notice) this.cluster.warn(`the worker for ${this.kind}: ${notice}`);
   }
 }
 

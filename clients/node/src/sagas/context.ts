@@ -1,12 +1,12 @@
 // What the function of a step knows about its attempt.
 
-import type { Attempt } from "../cluster/protocol";
-import { keyOf, type SagaKey } from "../cluster/saga-data";
-import { shown } from "../common/errors";
-import type { Databases } from "../drivers/handles";
-import type { Transaction } from "../transaction/transaction";
-import type { Choice } from "./choice";
-import type { Heartbeats } from "./heartbeats";
+import type { Attempt } from "../cluster/protocol.js";
+import { keyOf, type SagaKey } from "../cluster/saga-data.js";
+import { shown } from "../common/errors.js";
+import type { Databases } from "../drivers/handles.js";
+import type { Transaction } from "../transaction/transaction.js";
+import type { Choice } from "./choice.js";
+import type { Heartbeats } from "./heartbeats.js";
 
 /** What every attempt has. `CallAttempt` adds the rest, so that a mock of this type needs no more. */
 export interface Call<Input = unknown> {
@@ -40,7 +40,7 @@ export type Step<Input = unknown, D = Databases> = Transaction<D> & Call<Input>;
 export interface Position {
   /** How many times the saga has come to this step, from 1. A compensation has the number of its visit. */
   readonly visit: number;
-  /** The cluster's time at the beginning of the attempt. The fake can move it. */
+  /** The cluster's time at the beginning of the attempt. `TestServer.advance` moves it. */
   readonly now: Date;
   /** The name of the saga that has started this one as its child. */
   readonly parent?: string;
@@ -48,7 +48,7 @@ export interface Position {
   readonly progress: unknown;
   /**
    * The W3C trace context with which the saga, or the one that has caused it, was started. It is missing unless that
-   * trace was sampled, and below feature level 12.
+   * trace was sampled.
    */
   readonly traceparent?: string;
 }
@@ -114,8 +114,8 @@ export function contextOf(attempt: Attempt, choice: Choice, heartbeats: Heartbea
     givenUp,
     failures,
     resultOf,
-    visit: attempt.visit || 1,
-    now: new Date(attempt.now_millis || Date.now()),
+    visit: attempt.visit,
+    now: new Date(attempt.now_millis),
     parent: attempt.parent ?? undefined,
     progress: attempt.progress ?? undefined,
     traceparent: attempt.traceparent || undefined,

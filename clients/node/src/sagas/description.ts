@@ -80,11 +80,8 @@ export interface SagaHistory {
 export interface SagaDescription {
   /** The saga's name, `KIND/KEY`. */
   name: string;
-  /**
-   * The saga has ended if this is `done` or `undone`. A `stuck` saga needs an operator. It can also be `terminated`,
-   * if an operator has ended the saga. Only `TypedDescription` has that in its type, so that older programs compile.
-   */
-  state: "starting" | "running" | "waiting" | "undoing" | "stuck" | "done" | "undone";
+  /** The saga has ended if this is `done` or `undone`, or `terminated` by an operator. A `stuck` saga needs an operator. */
+  state: "starting" | "running" | "waiting" | "undoing" | "stuck" | "done" | "undone" | "terminated";
   /** When it started, in milliseconds since 1970. */
   started_millis?: number | null;
   /** The version of its list of steps. */
@@ -101,10 +98,7 @@ export interface SagaDescription {
   undo?: boolean;
   /** Why it is undone, or will be. */
   cause?: string | null;
-  /**
-   * What has become of the last cancel. It is `uncertain` while a step runs that cannot be compensated. Clusters below
-   * feature level 12 do not tell.
-   */
+  /** What has become of the last cancel. It is `uncertain` while a step runs that cannot be compensated. */
   cancel?: "accepted" | "uncertain" | "too-late" | null;
   /** Why it needs an operator. */
   stuck?: string | null;

@@ -1,12 +1,11 @@
 // The search for the sagas of one kind.
 
-import type { Cluster } from "../cluster/cluster";
-import { LEVEL } from "../cluster/protocol";
-import { checkOptions } from "../common/checks";
-import { shown } from "../common/errors";
-import { isText } from "../common/values";
-import type { Abortable } from "../common/waiting";
-import type { SagaDescription } from "./description";
+import type { Cluster } from "../cluster/cluster.js";
+import { checkOptions } from "../common/checks.js";
+import { shown } from "../common/errors.js";
+import { isText } from "../common/values.js";
+import type { Abortable } from "../common/waiting.js";
+import type { SagaDescription } from "./description.js";
 
 /** The options of a search for sagas. */
 export interface FindOptions extends Abortable {
@@ -30,6 +29,6 @@ export async function find(cluster: Cluster, kind: string, options: FindOptions)
     query.set("after_millis", String(after.started_millis ?? 0));
   }
   const path = `/v1/sagas?${query}`;
-  const { sagas } = await cluster.ask({ call: "find", method: "GET", path, body: "", level: LEVEL.deploys, signal });
+  const { sagas } = await cluster.ask({ call: "find", method: "GET", path, body: "", signal });
   return sagas as SagaDescription[];
 }

@@ -1,12 +1,12 @@
 // The heartbeats of one attempt at a call.
 
-import { DENIED, LEVEL } from "../cluster/protocol";
-import { checkLevel, incurable, written } from "../cluster/saga-data";
-import { outside } from "../common/context";
-import { type Answer, Refused, shown, TriumvirError } from "../common/errors";
-import { document } from "../common/values";
-import { ignore, Seldom } from "../common/waiting";
-import type { Job } from "./job";
+import { DENIED } from "../cluster/protocol.js";
+import { incurable, written } from "../cluster/saga-data.js";
+import { outside } from "../common/context.js";
+import { type Answer, Refused, shown, TriumvirError } from "../common/errors.js";
+import { document } from "../common/values.js";
+import { ignore, Seldom } from "../common/waiting.js";
+import type { Job } from "./job.js";
 
 const PERIOD_MAX = 1000;
 // The function waits for so many milliseconds at most.
@@ -56,14 +56,13 @@ export class Heartbeats {
     if (state.phase !== "open") return;
     const text = state.require("`heartbeat`", () => {
       if (!state.step?.isCall) throw new TypeError("only a call sends heartbeats: a transaction would keep its locks");
-      checkLevel("`heartbeat`", attempt);
       return progress === undefined ? this.unsent : incurable(() => written("the progress", progress));
     });
     this.unsent = text;
     if (text) this.progress = text;
     const now = performance.now();
     if (now < this.due || state.signal.aborted) return;
-    // Only one is on its way, because an older cluster cannot tell which progress is newer.
+    // Only one is on its way at a time.
     this.due = Infinity;
     const answer = await outside(() => this.send(text, ANSWER_WAIT)).finally(() => {
       this.due = now + Math.min(PERIOD_MAX, attempt.timeout_millis / 4);
@@ -75,13 +74,12 @@ export class Heartbeats {
   private async send(progress: string | undefined, wait: number): Promise<Answer | undefined> {
     const { cluster, id } = this.job.state;
     const { saga } = this.job.attempt;
-    const number = this.job.level >= LEVEL.fields && String(++this.count);
     try {
       return await cluster.ask({
         call: "heartbeat",
         method: "POST",
         path: `/v1/claims/${saga.split("/")[0]}/heartbeat`,
-        body: document({ attempt: `"${id}"`, ...(number && { number }), ...(progress && { progress }) }),
+        body: document({ attempt: `"${id}"`, number: String(++this.count), ...(progress && { progress }) }),
         patience: PERIOD_MAX,
         signal: AbortSignal.timeout(wait),
       });

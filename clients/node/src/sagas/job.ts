@@ -1,12 +1,11 @@
-import { type Attempt, LEVEL, type Next, type Release } from "../cluster/protocol";
-import { levelOf } from "../cluster/released";
-import type { Turns } from "../cluster/turns";
-import { onAbort } from "../common/waiting";
-import type { State, StepHooks } from "../transaction/state";
-import { Heartbeats } from "./heartbeats";
-import type { Code } from "./plan";
-import { release } from "./release";
-import type { Run } from "./run";
+import type { Attempt, Next, Release } from "../cluster/protocol.js";
+import type { Turns } from "../cluster/turns.js";
+import { onAbort } from "../common/waiting.js";
+import type { State, StepHooks } from "../transaction/state.js";
+import { Heartbeats } from "./heartbeats.js";
+import type { Code } from "./plan.js";
+import { release } from "./release.js";
+import type { Run } from "./run.js";
 
 /** What an attempt asks of the slot of its worker. */
 export interface Slot {
@@ -50,12 +49,8 @@ export class Job implements StepHooks {
     this.extend(this.millis);
   }
 
-  get level(): number {
-    return levelOf(this.attempt);
-  }
-
   next(): Next | undefined {
-    return this.level >= LEVEL.leases ? this.slot.next() : undefined;
+    return this.slot.next();
   }
 
   passed(): string | undefined {

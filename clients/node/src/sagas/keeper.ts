@@ -2,9 +2,9 @@
 
 import { once } from "node:events";
 import { MessageChannel, type MessagePort, Worker } from "node:worker_threads";
-import type { Cluster } from "../cluster/cluster";
-import type { Access } from "../cluster/credentials";
-import { outside } from "../common/context";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Access } from "../cluster/credentials.js";
+import { outside } from "../common/context.js";
 
 // The thread renews a lease that the worker has not renewed for this share of its time.
 const OVERDUE = 0.55;

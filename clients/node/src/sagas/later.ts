@@ -1,7 +1,7 @@
-import { delay, incurable, written } from "../cluster/saga-data";
-import { checkOptions } from "../common/checks";
-import { TriumvirError } from "../common/errors";
-import { shareClasses } from "../common/shared";
+import { delay, incurable, written } from "../cluster/saga-data.js";
+import { checkOptions } from "../common/checks.js";
+import { TriumvirError } from "../common/errors.js";
+import { shareClasses } from "../common/shared.js";
 
 /** A step throws this to end its attempt without a failure. Its work is rolled back, and it is asked again later. */
 export class Later extends TriumvirError {

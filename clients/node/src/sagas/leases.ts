@@ -1,9 +1,9 @@
 // Renews the leases of all attempts of one worker.
 
-import type { Cluster } from "../cluster/cluster";
-import { shown } from "../common/errors";
-import { Backoff, ignore, Seldom } from "../common/waiting";
-import { Keeper, type Report, sharedNow } from "./keeper";
+import type { Cluster } from "../cluster/cluster.js";
+import { shown } from "../common/errors.js";
+import { Backoff, ignore, Seldom } from "../common/waiting.js";
+import { Keeper, type Report, sharedNow } from "./keeper.js";
 
 const PERIOD_MAX = 500;
 // Most attempts end before they are this share of a period old, and need no renewal.

@@ -1,17 +1,17 @@
 // One attempt at a local step, by the rules of docs/internals/local-steps.md.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Branch } from "../branches/branch";
-import { Refused, serverCode, shown } from "../common/errors";
-import { ignore } from "../common/waiting";
-import { Side, until } from "../markers/side";
-import { callHooks, giveUp, runWork } from "../transaction/attempt";
-import type { Registry } from "../transaction/holdings";
-import type { Transaction } from "../transaction/transaction";
-import type { Job } from "./job";
-import { type Marker, Markers } from "./markers";
-import { isDeliberate, reason, Undecided } from "./release";
-import type { Sweeper } from "./sweeper";
+import type { Branch } from "../branches/branch.js";
+import { Refused, serverCode, shown } from "../common/errors.js";
+import { ignore } from "../common/waiting.js";
+import { Side, until } from "../markers/side.js";
+import { callHooks, giveUp, runWork } from "../transaction/attempt.js";
+import type { Registry } from "../transaction/holdings.js";
+import type { Transaction } from "../transaction/transaction.js";
+import type { Job } from "./job.js";
+import { type Marker, Markers } from "./markers.js";
+import { isDeliberate, reason, Undecided } from "./release.js";
+import type { Sweeper } from "./sweeper.js";
 
 /** Resolves with the value of the marker. */
 type Work = (transaction: Transaction) => Promise<string>;

@@ -1,15 +1,13 @@
 // The table `triumvir_step`, whose SQL the cluster hands out. Texts travel as hexadecimal digits.
 
-import type { Branch } from "../branches/branch";
-import type { Source } from "../branches/source";
-import type { Attempt, MarkerSql } from "../cluster/protocol";
-import { levelOf } from "../cluster/released";
-import { checkLevel } from "../cluster/saga-data";
-import { shown } from "../common/errors";
-import { abortable } from "../common/waiting";
-import type { Side } from "../markers/side";
-import { DENIED, has, MarkerTable, NO_ID, NO_TABLE, unhex } from "../markers/table";
-import { Undecided } from "./release";
+import type { Branch } from "../branches/branch.js";
+import type { Source } from "../branches/source.js";
+import type { Attempt, MarkerSql } from "../cluster/protocol.js";
+import { shown } from "../common/errors.js";
+import { abortable } from "../common/waiting.js";
+import type { Side } from "../markers/side.js";
+import { DENIED, has, MarkerTable, NO_ID, NO_TABLE, unhex } from "../markers/table.js";
+import { Undecided } from "./release.js";
 
 export interface Marker {
   isRefusal: boolean;
@@ -46,7 +44,7 @@ export class Markers extends MarkerTable {
   async findTable(): Promise<void> {
     const { side, expiry } = this;
     const { source, cluster } = side;
-    this.templates = await abortable(cluster.markerSql(levelOf(this.attempt)), expiry);
+    this.templates = await abortable(cluster.markerSql(), expiry);
     this.table = tables.get(source) ?? (await this.lookForTable(expiry)) ?? (await this.createTable(expiry));
     tables.set(source, this.table);
   }
@@ -106,8 +104,6 @@ export class Markers extends MarkerTable {
   /** The value becomes part of a request as it is. */
   private check(value: string): void {
     JSON.parse(value.replace(/^>/, ""));
-    if (!value.startsWith(">")) return;
-    if (!/^>\s*\{\s*"/.test(value)) throw new TypeError(`the marker holds no choice: ${shown(value)}`);
-    checkLevel("the choice in the marker", this.attempt);
+    if (value.startsWith(">") && !/^>\s*\{\s*"/.test(value)) throw new TypeError(`the marker holds no choice: ${shown(value)}`);
   }
 }

@@ -1,10 +1,10 @@
 // The steps that a worker declares, and their options.
 
-import { count, DAY, kindOf, millis, TIME_MAX, word, written } from "../cluster/saga-data";
-import { checkFunction, checkOptions } from "../common/checks";
-import { Malformed, shown } from "../common/errors";
-import type { Isolation } from "../transaction/transaction";
-import type { CallAttempt, Kind, StepAttempt } from "./context";
+import { count, DAY, kindOf, millis, TIME_MAX, word, written } from "../cluster/saga-data.js";
+import { checkFunction, checkOptions } from "../common/checks.js";
+import { Malformed, shown } from "../common/errors.js";
+import type { Isolation } from "../transaction/transaction.js";
+import type { CallAttempt, Kind, StepAttempt } from "./context.js";
 
 const STEPS_MAX = 32;
 const OTHERWISE_MAX = 256;
@@ -87,7 +87,7 @@ export interface JoinOptions {
   pivot?: boolean;
 }
 
-/** A step, as in a claim. What is not set is left out, because older replicas do not know all fields. */
+/** A step, as in a claim. What is not set is left out. */
 export interface Declared {
   name: string;
   kind: "step" | "call" | "local" | "wait" | "elsewhere";

@@ -1,12 +1,11 @@
 // What the end of an attempt means for its saga.
 
-import { LEVEL, type Release } from "../cluster/protocol";
-import { tookEffect } from "../cluster/released";
-import { CONTROL, DATA_MAX, IS_FATAL, needsLevel, written } from "../cluster/saga-data";
-import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../common/errors";
-import type { Job } from "./job";
-import { Later } from "./later";
-import type { Declared } from "./plan";
+import type { Release } from "../cluster/protocol.js";
+import { CONTROL, DATA_MAX, IS_FATAL, written } from "../cluster/saga-data.js";
+import { AlreadyDone, causes, Conflict, Malformed, Refused, serverCode, shown, TriumvirError } from "../common/errors.js";
+import type { Job } from "./job.js";
+import { Later } from "./later.js";
+import type { Declared } from "./plan.js";
 
 const REASON_MAX = 1000;
 // The cluster keeps only the beginning and the end of a traceback.
@@ -23,33 +22,28 @@ export class Undecided extends TriumvirError {}
 
 export function release(job: Job, error: unknown): Release {
   const step = verdict(job, error);
-  return step?.later || step?.refused || job.level < LEVEL.leases ? { step } : { step, traceback: traceback(error) };
+  return step?.later || step?.refused ? { step } : { step, traceback: traceback(error) };
 }
 
 function verdict(job: Job, error: unknown): Release["step"] {
-  const { state, level, malformed, isCall } = job;
+  const { state, malformed, isCall } = job;
   const { isRecalled, isHandedBack, progress } = job.heartbeats;
   if (state.leak || (error instanceof Refused && error.word === "not-prepared")) {
     return { stuck: reason(`work may be committed outside the transaction: ${state.leak ?? shown(error)}`) };
   }
   // Even after a refusal, the call may have done a part of its work, which its compensation must undo.
   if (isRecalled) return { later: { after_millis: 0 } };
-  if (error instanceof Later) {
-    if (level < LEVEL.paths) return { error: needsLevel("`Later`") };
-    return { later: { after_millis: error.after, progress: error.progress } };
-  }
+  if (error instanceof Later) return { later: { after_millis: error.after, progress: error.progress } };
   if (isHandedBack) return { later: { after_millis: 0, progress: progress && JSON.parse(progress) } };
   if (isDeliberate(error)) return { refused: reason(error.message) };
   const why = reason(shown(error));
-  if (level < LEVEL.leases) return { error: why };
-  // These reasons are short, because the cluster would cut off the end that `tookEffect` may add.
   if (malformed !== undefined && (isCall || job.database)) {
-    return tookEffect(level, reason(`the cluster refuses the commit request as malformed: ${malformed.slice(0, 200)}`));
+    return { took_effect: reason(`the cluster refuses the commit request as malformed: ${malformed}`) };
   }
   if (!isFatal(error, job.attempt.failures)) return { error: why };
   // A mistake in a choice throws before the function can return.
   const isBadChoice = !job.attempt.undo && causes(error).some((one) => one instanceof Incurable);
-  return isCall && (job.hasReturned || isBadChoice) ? tookEffect(level, reason(why.slice(0, 250))) : { fatal: why };
+  return isCall && (job.hasReturned || isBadChoice) ? { took_effect: why } : { fatal: why };
 }
 
 /** Whether the application has refused on purpose. */
@@ -77,11 +71,10 @@ export function traceback(error: unknown): string {
 }
 
 /** The JSON of what a function has returned. It shares its room with the input and the other steps' results. */
-export function resultIn({ attempt, level, database }: Job, steps: readonly Declared[], result: unknown): string {
+export function resultIn({ attempt, database }: Job, steps: readonly Declared[], result: unknown): string {
   const { step, undo, input, results } = attempt;
   if (undo || result == null) return "null";
   const takesRoom = (name: string) => {
-    if (level < LEVEL.deploys) return true;
     const kind = steps.find((one) => one.name === name)?.kind ?? "elsewhere";
     // Only the cluster knows whether a step elsewhere is a wait. A local step commits before it hears from the cluster.
     return kind === "elsewhere" ? Boolean(database) : kind !== "wait";

@@ -1,10 +1,10 @@
 // An attempt that goes through several local steps and reports once. The rules are in docs/internals/local-steps.md.
 
-import type { Cluster } from "../cluster/cluster";
-import type { Attempt } from "../cluster/protocol";
-import { document, parsed } from "../common/values";
-import { ignore } from "../common/waiting";
-import { type Report, REPORTED, sharedNow } from "./keeper";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Attempt } from "../cluster/protocol.js";
+import { document, parsed } from "../common/values.js";
+import { ignore } from "../common/waiting.js";
+import { type Report, REPORTED, sharedNow } from "./keeper.js";
 
 const [REPORT_PATIENCE, REPORT_WAIT] = [1000, 5000];
 

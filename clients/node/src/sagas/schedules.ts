@@ -1,13 +1,12 @@
 // The requests for the schedules of one kind.
 
-import type { Cluster } from "../cluster/cluster";
-import type { Exchange } from "../cluster/exchange";
-import { LEVEL } from "../cluster/protocol";
-import { millis, TIME_MAX, word, written } from "../cluster/saga-data";
-import { checkOptions } from "../common/checks";
-import { Malformed, shown } from "../common/errors";
-import { document, isText, json } from "../common/values";
-import type { Abortable } from "../common/waiting";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Exchange } from "../cluster/exchange.js";
+import { millis, TIME_MAX, word, written } from "../cluster/saga-data.js";
+import { checkOptions } from "../common/checks.js";
+import { Malformed, shown } from "../common/errors.js";
+import { document, isText, json } from "../common/values.js";
+import type { Abortable } from "../common/waiting.js";
 
 /** The options of a schedule. */
 export interface ScheduleOptions<Input = unknown> extends Abortable {
@@ -18,7 +17,7 @@ export interface ScheduleOptions<Input = unknown> extends Abortable {
   /**
    * What happens to a time that comes while the previous saga is open: its saga starts all the same (`allow`), is left
    * out (`skip`), or starts when that one has ended (`wait`). Most jobs want `skip`. Default: a stored schedule keeps its
-   * policy, and a new one has `allow`. It needs feature level 12, as `catchUp` does.
+   * policy, and a new one has `allow`.
    */
   overlap?: "allow" | "skip" | "wait";
   /**
@@ -38,21 +37,21 @@ export interface Schedule {
   zone: string;
   /** The input of each saga that it starts. */
   input: unknown;
-  /** When it starts the next saga, in milliseconds since 1970. The fake does not know that. */
+  /** When it starts the next saga, in milliseconds since 1970. */
   next_millis: number | null;
-  /** Its policy for overlap. Clusters below feature level 12 have neither this field nor those that follow. */
-  overlap?: "allow" | "skip" | "wait";
+  /** Its policy for overlap. */
+  overlap: "allow" | "skip" | "wait";
   /** Its limit on catching up. */
-  catch_up_millis?: number | null;
+  catch_up_millis: number | null;
   /** Whether it is paused. */
-  paused?: boolean;
+  paused: boolean;
   /** The name of the saga that it has started last, unless it allows overlap. */
-  last?: string | null;
+  last: string | null;
   /** When it last left out a time, in milliseconds since 1970. */
-  left_out_millis?: number | null;
+  left_out_millis: number | null;
 }
 
-type Request = Pick<Exchange, "method" | "body" | "level">;
+type Request = Pick<Exchange, "method" | "body">;
 
 export class Schedules {
   constructor(
@@ -71,12 +70,11 @@ export class Schedules {
       ...(overlap !== undefined && { overlap: json("`overlap`", overlap) }),
       ...(catchUp !== undefined && { catch_up_millis: String(millis("`catchUp`", catchUp, TIME_MAX)) }),
     };
-    const level = Object.keys(policies).length ? LEVEL.deploys : undefined;
-    return this.change(name, "", { method: "PUT", body: document({ ...fields, ...policies }), level }, { signal });
+    return this.change(name, "", { method: "PUT", body: document({ ...fields, ...policies }) }, { signal });
   }
 
   setPaused(name: string, isPaused: boolean, options: Abortable): Promise<Schedule> {
-    return this.change(name, isPaused ? "/pause" : "/resume", { method: "POST", body: "{}", level: LEVEL.deploys }, options);
+    return this.change(name, isPaused ? "/pause" : "/resume", { method: "POST", body: "{}" }, options);
   }
 
   async delete(name: string, options: Abortable): Promise<void> {

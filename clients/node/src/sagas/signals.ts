@@ -1,16 +1,16 @@
 // Checks signals, and sends them at once or with a transaction.
 
 import { randomUUID } from "node:crypto";
-import type { Fate } from "../branches/fate";
-import { around } from "../branches/scopes";
-import type { Signal } from "../cluster/protocol";
-import { word, written } from "../cluster/saga-data";
-import { Malformed, Refused, shown, Unavailable, Unknown } from "../common/errors";
-import { isText } from "../common/values";
-import { type Abortable, ignore } from "../common/waiting";
-import type { Runner } from "../transaction/runner";
-import type { State } from "../transaction/state";
-import type { Transaction } from "../transaction/transaction";
+import type { Fate } from "../branches/fate.js";
+import { around } from "../branches/scopes.js";
+import type { Signal } from "../cluster/protocol.js";
+import { word, written } from "../cluster/saga-data.js";
+import { Malformed, Refused, shown, Unavailable, Unknown } from "../common/errors.js";
+import { isText } from "../common/values.js";
+import { type Abortable, ignore } from "../common/waiting.js";
+import type { Runner } from "../transaction/runner.js";
+import type { State } from "../transaction/state.js";
+import type { Transaction } from "../transaction/transaction.js";
 
 const ID_MAX = 200;
 // With these codes, the cluster says that a saga does not take a signal.
@@ -61,12 +61,12 @@ export function signalFields(name: string, value: unknown, id?: string, start?: 
 }
 
 /**
- * Fails the caller's transaction, if that or this client is strict, because no rollback would take the request back.
+ * Fails the caller's transaction, because no rollback would take the request back.
  * Returns the rejection for the caller, or nothing if the request may be sent.
  */
-export function refusedAtOnce(runner: Runner, what: "signal" | "cancel"): Promise<never> | undefined {
+export function refusedAtOnce(what: "signal" | "cancel"): Promise<never> | undefined {
   const state = around();
-  if (!state || !(runner.own.isStrict || state.cluster.isStrict)) return undefined;
+  if (!state) return undefined;
   const mistake =
     `a ${what} would be sent at once, even if the transaction around it rolls back: ${ADVICE[what](state)}. ` +
     "To send it at once on purpose, use `independent`";

@@ -1,8 +1,8 @@
 // Deletes the expired markers of one worker's kind. Only an attempt says which those are, so an attempt sets it off.
 
-import { shown } from "../common/errors";
-import { briefly } from "../common/waiting";
-import type { Markers } from "./markers";
+import { shown } from "../common/errors.js";
+import { briefly } from "../common/waiting.js";
+import type { Markers } from "./markers.js";
 
 const EVERY = 5 * 60_000;
 const BATCH_TIMEOUT = 30_000;

@@ -1,16 +1,16 @@
 // The types with which TypeScript checks a chained declaration. There is no code behind them.
 
-import type { SagaKey } from "../cluster/saga-data";
-import type { Abortable } from "../common/waiting";
-import type { HandleOf } from "../drivers/handles";
-import type { Transaction } from "../transaction/transaction";
-import type { Call, Choices, Heartbeat, Position } from "./context";
-import type { SagaDescription } from "./description";
-import type { FindOptions } from "./find";
-import type { JoinOptions, LocalOptions, StepOptions } from "./plan";
-import type { Schedule, ScheduleOptions } from "./schedules";
-import type { SignalOptions, SignalOrStartOptions } from "./signals";
-import type { WorkOptions } from "./worker";
+import type { SagaKey } from "../cluster/saga-data.js";
+import type { Abortable } from "../common/waiting.js";
+import type { HandleOf } from "../drivers/handles.js";
+import type { Transaction } from "../transaction/transaction.js";
+import type { Call, Choices, Heartbeat, Position } from "./context.js";
+import type { SagaDescription } from "./description.js";
+import type { FindOptions } from "./find.js";
+import type { JoinOptions, LocalOptions, StepOptions } from "./plan.js";
+import type { Schedule, ScheduleOptions } from "./schedules.js";
+import type { SignalOptions, SignalOrStartOptions } from "./signals.js";
+import type { WorkOptions } from "./worker.js";
 
 /** What a value is after the cluster has stored it as JSON: a `bigint` and a `Date` are text, and nothing is `null`. */
 export type Stored<T> = unknown extends T ? T : T extends void ? null : Written<T>;
@@ -133,9 +133,7 @@ export interface TypedSaga<Input, Given, D, Results = None, Signals = None> {
 }
 
 /** A `SagaDescription` with the types of a `TypedSaga`. */
-export interface TypedDescription<Input, Results> extends Omit<SagaDescription, "state" | "input" | "results"> {
-  /** The saga has ended if this is `done`, `undone` or `terminated`. A `stuck` saga needs an operator. */
-  state: SagaDescription["state"] | "terminated";
+export interface TypedDescription<Input, Results> extends Omit<SagaDescription, "input" | "results"> {
   /** The input that `start` was given. */
   input?: Stored<Input>;
   /** The results of the steps that are done, by their names. */

@@ -1,33 +1,30 @@
 // How a worker runs its attempts, and stops.
 
-import type { Engine } from "../branches/fate";
-import type { Log } from "../cluster/cluster";
-import { type Attempt, LEVEL } from "../cluster/protocol";
-import { levelOf } from "../cluster/released";
-import { needsLevel } from "../cluster/saga-data";
-import { inTrace } from "../cluster/trace";
-import { Turns } from "../cluster/turns";
-import { checkedId, finished } from "../common/checks";
-import { Refused, shown, Unavailable } from "../common/errors";
-import { Backoff, ignore, Seldom } from "../common/waiting";
-import { registeredSource } from "../drivers/sources";
-import { runAttempt } from "../transaction/attempt";
-import type { Registry } from "../transaction/holdings";
-import { type Fixture, fixtureOf, type Runner } from "../transaction/runner";
-import { State } from "../transaction/state";
-import type { Transaction } from "../transaction/transaction";
-import { Abandoned } from "./abandoned";
-import { Choice } from "./choice";
-import { Claimant, Claims } from "./claims";
-import { contextOf } from "./context";
-import { Job, type Slot } from "./job";
-import { Later } from "./later";
-import { Leases } from "./leases";
-import { LocalAttempt } from "./local";
-import type { Plan } from "./plan";
-import { isDeliberate, resultIn, traceback } from "./release";
-import { Run } from "./run";
-import { Sweeper } from "./sweeper";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Attempt } from "../cluster/protocol.js";
+import { inTrace } from "../cluster/trace.js";
+import { Turns } from "../cluster/turns.js";
+import { checkedId, finished } from "../common/checks.js";
+import { Refused, shown, Unavailable } from "../common/errors.js";
+import { Backoff, ignore, Seldom } from "../common/waiting.js";
+import { registeredSource } from "../drivers/sources.js";
+import { runAttempt } from "../transaction/attempt.js";
+import type { Registry } from "../transaction/holdings.js";
+import { type Fixture, fixtureOf, type Runner } from "../transaction/runner.js";
+import { State } from "../transaction/state.js";
+import type { Transaction } from "../transaction/transaction.js";
+import { Abandoned } from "./abandoned.js";
+import { Choice } from "./choice.js";
+import { Claimant, Claims } from "./claims.js";
+import { contextOf } from "./context.js";
+import { Job, type Slot } from "./job.js";
+import { Later } from "./later.js";
+import { Leases } from "./leases.js";
+import { LocalAttempt } from "./local.js";
+import type { Plan } from "./plan.js";
+import { isDeliberate, resultIn, traceback } from "./release.js";
+import { Run } from "./run.js";
+import { Sweeper } from "./sweeper.js";
 
 const SLOW_MAX = 1000;
 const PAUSE_MAX = 500;
@@ -45,10 +42,9 @@ export interface WorkOptions {
 }
 
 export class Worker {
-  private readonly cluster: Engine;
+  private readonly cluster: Cluster;
   /** It keeps this after the server has stopped, so that a late attempt cannot really commit. */
   private readonly fixture?: Fixture;
-  private readonly log: Log;
   private readonly concurrency: number;
   private readonly signal?: AbortSignal;
   private readonly claims: Claims;
@@ -72,16 +68,16 @@ export class Worker {
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new TypeError(`concurrency is an integer above 0: ${shown(concurrency)}`);
     }
-    const { cluster, own: log } = runner;
-    [this.cluster, this.log, this.fixture] = [cluster, log, fixtureOf(cluster)];
+    const { cluster } = runner;
+    [this.cluster, this.fixture] = [cluster, fixtureOf(cluster)];
     [this.concurrency, this.signal] = [concurrency, signal];
-    this.claims = new Claims(cluster, log, kind, plan.declaration, options, () => this.writesMarkers());
+    this.claims = new Claims(cluster, kind, plan.declaration, options, () => this.writesMarkers());
     this.leases = new Leases(cluster, kind, this.claims.lease);
-    this.abandoned = new Abandoned(log, kind, concurrency);
+    this.abandoned = new Abandoned(cluster, kind, concurrency);
   }
 
   async run(): Promise<void> {
-    if (!this.cluster.standIn) await this.keepLeases();
+    await this.keepLeases();
     await Promise.all(Array.from({ length: this.concurrency }, () => this.serve()));
     this.leases.close();
     await this.sweeper.stop();
@@ -93,7 +89,7 @@ export class Worker {
       await this.leases.keep((error) => (this.refusal = error));
     } catch (error) {
       this.claims.lengthenLease();
-      this.log.warn(`the worker for ${this.kind} has no thread for its leases, so their default is 5 minutes: ${shown(error)}`);
+      this.cluster.warn(`the worker for ${this.kind} has no thread for its leases, so their default is 5 minutes: ${shown(error)}`);
     }
   }
 
@@ -105,9 +101,9 @@ export class Worker {
     return this.fixture?.registry(this.runner.databases) ?? this.runner.databases;
   }
 
-  /** The fake's steps need no marker, nor do those inside a test's transaction. */
+  /** The steps inside a test's transaction need no marker. */
   private needsMarker(database: string | undefined, registry: Registry): boolean {
-    return database !== undefined && !this.cluster.standIn && !registeredSource(registry[database], false)?.enclose;
+    return database !== undefined && !registeredSource(registry[database]).enclose;
   }
 
   private writesMarkers(): boolean {
@@ -149,13 +145,12 @@ export class Worker {
 
   private note(error: unknown): void {
     if (!this.claims.wasAccepted && !(error instanceof Unavailable)) this.refusal = error;
-    else if (this.warnings.isDue()) this.log.warn(`the worker for ${this.kind} retries its claim: ${shown(error)}`);
+    else if (this.warnings.isDue()) this.cluster.warn(`the worker for ${this.kind} retries its claim: ${shown(error)}`);
   }
 
   private accept(attempt: Attempt, slot: Slot): Job {
     const { cluster, leases } = this;
     attempt.id = checkedId(attempt.id);
-    this.claims.level = levelOf(attempt);
     if (attempt.lease_millis) leases.add(attempt.id, () => job.lose());
     const run = attempt.local?.ahead?.length ? new Run(cluster, attempt, (report) => leases.watch(report)) : undefined;
     const job = this.jobFor(attempt, slot, run);
@@ -163,7 +158,7 @@ export class Worker {
   }
 
   private jobFor(attempt: Attempt, slot: Slot, run?: Run): Job {
-    const state = new State(this.cluster, attempt.id, this.runner.passedBlock);
+    const state = new State(this.cluster, attempt.id);
     return new Job(state, attempt, this.plan.code.get(attempt.step), slot, run);
   }
 
@@ -179,7 +174,7 @@ export class Worker {
     const run = attempt.undo ? code?.undo : code?.run;
     if (!code || !run) throw new Error(`${what} is not declared`);
     const turns = new Turns(this.cluster, `${this.kind}/${attempt.step}`);
-    if (!this.cluster.standIn && turns.isDue()) await job.takeTurn(turns, this.signal);
+    if (turns.isDue()) await job.takeTurn(turns, this.signal);
     if (this.leases.mayHaveLapsed) await this.leases.verify(state.id, expiry);
     const { database, isolation } = code;
     state.isPrompt = !this.slow.has(attempt.key) && !attempt.failures;
@@ -212,11 +207,8 @@ export class Worker {
       if (reserved !== state.holdings.reserved) this.reserved.set(run, reserved);
       if (this.slow.size >= SLOW_MAX) this.slow.clear();
       if (state.wasTooSlow) this.slow.add(attempt.key);
-      if (error instanceof Later) {
-        if (job.level < LEVEL.paths) this.log.warn(`${what} is ${state.phase}: ${needsLevel("`Later`")}`);
-      } else if (!isDeliberate(error) && !heartbeats.isRecalled && !heartbeats.isHandedBack) {
-        this.log.warn(`${what} is ${state.phase}: ${traceback(error)}`);
-      }
+      const isMeant = error instanceof Later || isDeliberate(error) || heartbeats.isRecalled || heartbeats.isHandedBack;
+      if (!isMeant) this.cluster.warn(`${what} is ${state.phase}: ${traceback(error)}`);
     }
     if (running) this.abandoned.add(attempt.key, what, running);
   }

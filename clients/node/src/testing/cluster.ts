@@ -6,8 +6,8 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { HTTP_ABOVE } from "../cluster/replicas";
-import { ignore } from "../common/waiting";
+import { HTTP_ABOVE } from "../cluster/replicas.js";
+import { ignore } from "../common/waiting.js";
 
 // Where to look for free ports: below those of outgoing connections. A cluster takes three, and three more for HTTP.
 const PORTS = [23000, 23898] as const;

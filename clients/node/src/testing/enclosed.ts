@@ -1,18 +1,18 @@
 // Work inside the open transaction of a test. Each branch is a savepoint, and nothing is prepared or committed.
 
-import { Branch } from "../branches/branch";
-import type { Driver, Method, Native } from "../branches/driver";
-import type { Inbox } from "../branches/inbox";
-import { NOT_IN_XA } from "../branches/mistakes";
-import type { BranchClass, Source } from "../branches/source";
-import { endsWithoutXa, isolationIn, ofMysql, ofPostgres, type Scanned } from "../branches/statements";
-import { AlreadyDone, NotPrepared, serverCode } from "../common/errors";
-import type { Key } from "../common/receiving";
-import { lenders, single } from "../drivers/lenders";
-import { nativeDriver } from "../drivers/native";
-import { type Shape, shapeOf } from "../drivers/shapes";
-import { knownSources } from "../drivers/sources";
-import { isPostgres } from "../markers/side";
+import { Branch } from "../branches/branch.js";
+import type { Driver, Method, Native } from "../branches/driver.js";
+import type { Inbox } from "../branches/inbox.js";
+import { NOT_IN_XA } from "../branches/mistakes.js";
+import type { BranchClass, Source } from "../branches/source.js";
+import { endsWithoutXa, isolationIn, ofMysql, ofPostgres, type Scanned } from "../branches/statements.js";
+import { AlreadyDone, NotPrepared, serverCode } from "../common/errors.js";
+import type { Key } from "../common/receiving.js";
+import { lenders, single } from "../drivers/lenders.js";
+import { nativeDriver } from "../drivers/native.js";
+import { type Shape, shapeOf } from "../drivers/shapes.js";
+import { knownSources } from "../drivers/sources.js";
+import { isPostgres } from "../markers/side.js";
 
 const SAVEPOINT = "SAVEPOINT triumvir_test";
 const [UNDO, KEEP] = [`ROLLBACK TO ${SAVEPOINT}`, `RELEASE ${SAVEPOINT}`];
@@ -70,7 +70,7 @@ export class Outer {
     return source.driver;
   }
 
-  sourceFor({ core: origin, pool, wrap }: Shape): Source {
+  private sourceFor({ core: origin, pool, wrap }: Shape): Source {
     const [{ queue, originals }, { core, wire }] = [this, this.given];
     const acquire = () => new Promise((resolve) => queue.push(resolve) === 1 && resolve(core));
     const release = () => {

@@ -1,10 +1,9 @@
-import type { Source } from "../branches/source";
-import { briefly } from "../common/waiting";
-import { type Shape, shapeOf } from "../drivers/shapes";
-import type { Registry } from "../transaction/holdings";
-import type { Fixture } from "../transaction/runner";
-import type { State } from "../transaction/state";
-import { Outer } from "./enclosed";
+import { briefly } from "../common/waiting.js";
+import { type Shape, shapeOf } from "../drivers/shapes.js";
+import type { Registry } from "../transaction/holdings.js";
+import type { Fixture } from "../transaction/runner.js";
+import type { State } from "../transaction/state.js";
+import { Outer } from "./enclosed.js";
 
 /** What a `TestServer` knows about the work of its clients in this process. */
 export class ServerFixture implements Fixture {
@@ -18,10 +17,9 @@ export class ServerFixture implements Fixture {
     return this.outers.size > 0;
   }
 
-  /** A client without registered databases passes them to its blocks. */
   enclose(name: string, connection: object, databases: Registry): void {
     const outer = new Outer(name, connection);
-    const misfit = Object.keys(databases).length && outer.misfit(databases[name]);
+    const misfit = outer.misfit(databases[name]);
     this.outers.get(name)?.close();
     if (misfit) throw misfit;
     this.outers.set(name, outer).set(shapeOf(databases[name])?.core ?? name, outer);
@@ -30,10 +28,6 @@ export class ServerFixture implements Fixture {
   registry(databases: Registry): Registry {
     const replaced = (name: string, usual: object) => this.outerOf(name, shapeOf(usual))?.driverFor(usual) ?? usual;
     return Object.fromEntries(Object.entries(databases).map(([name, usual]) => [name, replaced(name, usual)]));
-  }
-
-  passed(participant: string, shape: Shape): Source | undefined {
-    return this.outerOf(participant, shape)?.sourceFor(shape);
   }
 
   follow(state: State, ended: Promise<void>): void {

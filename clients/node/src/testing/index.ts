@@ -1,4 +1,2 @@
-export { type AdvanceOptions, TestServer } from "./server";
-export { LocalCluster } from "./cluster";
-export { Fake, type Moment } from "../fake/fake";
-export type { OutboxRow } from "../fake/relay";
+export { type AdvanceOptions, TestServer } from "./server.js";
+export { LocalCluster } from "./cluster.js";

@@ -1,18 +1,18 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import type { Triumvir } from "../client";
-import { Cluster } from "../cluster/cluster";
-import type { Exchange } from "../cluster/exchange";
-import { DAY, kindOf } from "../cluster/saga-data";
-import { checkOptions } from "../common/checks";
-import { type Answer, shown } from "../common/errors";
-import { abortable, briefly, CLEANUP, ignore } from "../common/waiting";
-import type { Saga } from "../saga";
-import type { Kind } from "../sagas/context";
-import { fixtureOf, fixtures, type Runner, substitute } from "../transaction/runner";
-import { flagsFor, hideToken } from "./cluster";
-import { ServerFixture } from "./fixture";
+import type { Triumvir } from "../client.js";
+import { Cluster } from "../cluster/cluster.js";
+import type { Exchange } from "../cluster/exchange.js";
+import { DAY, kindOf } from "../cluster/saga-data.js";
+import { checkOptions } from "../common/checks.js";
+import { type Answer, shown } from "../common/errors.js";
+import { abortable, briefly, CLEANUP, ignore } from "../common/waiting.js";
+import type { Saga } from "../saga.js";
+import type { Kind } from "../sagas/context.js";
+import { fixtureOf, fixtures, type Runner } from "../transaction/runner.js";
+import { flagsFor, hideToken } from "./cluster.js";
+import { ServerFixture } from "./fixture.js";
 
 // A test that waits in a debugger keeps its steps.
 const LEASE = 300_000;
@@ -75,14 +75,13 @@ export class TestServer {
   attach({ runner }: Triumvir, options: { inside?: Record<string, object> } = {}): void {
     checkOptions(options, "inside");
     this.stopping.signal.throwIfAborted();
-    if (substitute.cluster) throw new Error("the fake replaces every cluster: stop it before you use a `TestServer`");
-    const { own, workers, databases } = runner;
+    const { cluster: own, workers, databases } = runner;
     if (!this.attached.has(runner)) {
       if (own instanceof TestCluster) throw new Error("the client is attached to another `TestServer`: stop that first");
       if (fixtureOf(own) !== this.fixture && [...workers].some(({ signal }) => !signal?.aborted)) {
         throw new Error("the client has a worker for another cluster, whose steps would really commit: start it after `attach`");
       }
-      runner.own = new TestCluster(this.replicas, this.stopping.signal, this.fixture, own);
+      runner.cluster = new TestCluster(this.replicas, this.stopping.signal, this.fixture, own);
       this.attached.set(runner, own);
     }
     for (const [name, connection] of Object.entries(options.inside ?? {})) this.fixture.enclose(name, connection, databases);
@@ -132,8 +131,8 @@ export class TestServer {
       await this.end();
       fixtures.delete(this.replicas[0]);
       for (const [runner, usual] of this.attached) {
-        runner.own.close();
-        runner.own = usual;
+        runner.cluster.close();
+        runner.cluster = usual;
       }
       this.failure.signal.throwIfAborted();
     })());
@@ -148,7 +147,6 @@ class TestCluster extends Cluster {
     usual?: Cluster,
   ) {
     super({ replicas, patience: usual?.patience, logger: usual?.logger });
-    this.isStrict = usual?.isStrict ?? false;
     // The environment may name the credentials for another cluster.
     this.transport.access = () => ({});
   }

@@ -1,21 +1,21 @@
 // One attempt: the work, and then its commit or its abort.
 
-import { shownId } from "../branches/fate";
-import { countAbort } from "../branches/inbox";
-import { inside } from "../branches/scopes";
-import { isFinal, isTransient } from "../branches/transient";
-import { ABORT_PATIENCE } from "../cluster/cluster";
-import type { Outcome } from "../cluster/exchange";
-import { finished } from "../common/checks";
-import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../common/errors";
-import { abortable, briefly, onAbort } from "../common/waiting";
-import { Ballot } from "./carried";
-import { commitDirectly } from "./direct";
-import { sendErrands } from "./errands";
-import type { Registry } from "./holdings";
-import type { OnePhase, Plan } from "./one-phase";
-import type { State } from "./state";
-import { Transaction } from "./transaction";
+import { shownId } from "../branches/fate.js";
+import { countAbort } from "../branches/inbox.js";
+import { inside } from "../branches/scopes.js";
+import { isFinal, isTransient } from "../branches/transient.js";
+import { ABORT_PATIENCE } from "../cluster/cluster.js";
+import type { Outcome } from "../cluster/exchange.js";
+import { finished } from "../common/checks.js";
+import { Conflict, Refused, shown, TriumvirError, Unknown, unwrapped } from "../common/errors.js";
+import { abortable, briefly, onAbort } from "../common/waiting.js";
+import { Ballot } from "./carried.js";
+import { commitDirectly } from "./direct.js";
+import { sendErrands } from "./errands.js";
+import type { Registry } from "./holdings.js";
+import type { OnePhase, Plan } from "./one-phase.js";
+import type { State } from "./state.js";
+import { Transaction } from "./transaction.js";
 
 export async function runAttempt<R>(
   state: State,
@@ -64,7 +64,7 @@ export async function runWork<R>(
   } catch (thrown) {
     const error = failureOf(state, unwrapped(thrown));
     state.stop(error);
-    // The abort must not overtake a PREPARE.
+    // The rollback must not overtake the beginning of a branch.
     await briefly(Promise.allSettled(state.blocks));
     await Promise.all([holdings.abandon(), onFailure?.(error)]);
     throw error;

@@ -1,12 +1,11 @@
-// What all blocks have in common: their options, their message and their PREPARE.
+// The names and the options of blocks.
 
-import type { Branch, Entry } from "../branches/branch";
-import { takeMessage } from "../branches/inbox";
-import { checkName, checkOptions } from "../common/checks";
-import { shown } from "../common/errors";
-import { checkedKey } from "../common/receiving";
-import type { State } from "./state";
-import type { AtOptions } from "./transaction";
+import type { Entry } from "../branches/branch.js";
+import { checkOptions } from "../common/checks.js";
+import { shown } from "../common/errors.js";
+import { checkedKey } from "../common/receiving.js";
+import type { State } from "./state.js";
+import type { AtOptions } from "./transaction.js";
 
 const ISOLATIONS = ["read committed", "repeatable read", "serializable"];
 
@@ -23,8 +22,7 @@ export function checkIsolation(isolation?: string): void {
   throw new TypeError(`isolation must be one of ${ISOLATIONS.join(", ")}: ${shown(isolation)}`);
 }
 
-export function checkedEntry(state: State, participant: string, options: AtOptions, isRegistered: boolean): Entry {
-  checkName(participant);
+export function checkedEntry(state: State, participant: string, options: AtOptions): Entry {
   checkOptions(options, "isolation", "savepoint", "once", "lock");
   const { isolation } = options;
   checkIsolation(isolation);
@@ -42,22 +40,5 @@ export function checkedEntry(state: State, participant: string, options: AtOptio
     state.once = { participant, key: once };
   }
   state.entered.add(participant);
-  const insideOnce = earlier && !isRegistered && !state.parts.has(earlier.participant) ? earlier.key : undefined;
-  return { state, participant, isRegistered, isolation, lock, once, insideOnce };
-}
-
-/** Without a branch, the database is a mock. */
-export async function receive(entry: Entry, branch?: Branch): Promise<void> {
-  const { standIn } = entry.state.cluster;
-  if (standIn) standIn.claim(entry);
-  else if (branch && (entry.once || entry.insideOnce)) await takeMessage(branch);
-}
-
-/** Returns the JSON for `prepared` in the part. */
-export async function prepare(state: State, entry: Entry, branch: Branch | undefined, isPrompt: boolean): Promise<string> {
-  const { standIn } = state.cluster;
-  state.prepared.push(entry.participant);
-  if (branch && !standIn) return branch.prepare(isPrompt);
-  standIn?.hold(entry, branch);
-  return "true";
+  return { state, participant, isolation, lock, once };
 }

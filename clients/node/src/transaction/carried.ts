@@ -1,14 +1,14 @@
 // Carries the votes of the databases where that is possible, and commits there. See docs/internals/carried-votes.md.
 
-import { Mysql } from "../branches/mysql";
-import { STEP_MAX, Voter } from "../branches/voter";
-import { explain } from "../cluster/exchange";
-import { ENDED_OTHERWISE } from "../cluster/protocol";
-import { Unknown } from "../common/errors";
-import { allEnded } from "../common/waiting";
-import { prepareAll } from "./entry";
-import type { Held } from "./holdings";
-import type { State } from "./state";
+import { Mysql } from "../branches/mysql.js";
+import { STEP_MAX, Voter } from "../branches/voter.js";
+import { explain } from "../cluster/exchange.js";
+import { ENDED_OTHERWISE } from "../cluster/protocol.js";
+import { Unknown } from "../common/errors.js";
+import { allEnded } from "../common/waiting.js";
+import { prepareAll } from "./entry.js";
+import type { Held } from "./holdings.js";
+import type { State } from "./state.js";
 
 const VOTERS_MAX = 3;
 // A transaction that is known to be committed waits so many milliseconds until the adapters have applied the rest.
@@ -30,7 +30,7 @@ export class Ballot {
     const { state } = this;
     const why = this.exclusion() ?? this.findVoters();
     if (why !== undefined) {
-      if (why && state.cluster.offers.isHeard) state.votes = { not_carried: why };
+      if (why) state.votes = { not_carried: why };
       return prepareAll(state, this.branches, state.isPrompt);
     }
     signal?.throwIfAborted();
@@ -70,9 +70,8 @@ export class Ballot {
   /** Why no such transaction is carried. That is empty if no word is needed. */
   private exclusion(): string | undefined {
     const { state, branches } = this;
-    if (state.cluster.standIn || branches.some(({ branch }) => branch?.source.enclose)) return "";
+    if (branches.some(({ branch }) => branch?.source.enclose)) return "";
     if (state.step) return "the transaction is a step of a saga";
-    if (state.prepared.length) return "the transaction has a block with a pool or a connection as its argument";
     if (state.parts.size || state.mayBeBound) return "the transaction has a part, or starts or signals a saga";
     if (branches.length > VOTERS_MAX) return `the transaction has more than ${VOTERS_MAX} databases`;
     return state.isPrompt ? undefined : "an earlier attempt may have been too slow";
@@ -82,11 +81,11 @@ export class Ballot {
   private findVoters(): string | undefined {
     const { offers } = this.state.cluster;
     // Each database is looked up, so that all offers are renewed together.
-    const all = this.branches.map(({ visit: { participant }, branch }) => ({ participant, branch, ...offers.get(participant) }));
+    const all = this.branches.map(({ entry: { participant }, branch }) => ({ participant, branch, ...offers.get(participant) }));
     const digits = digitsOf(all.flatMap(({ carried }) => carried ?? []));
     const voters: Voter[] = [];
     for (const { participant, branch, carried, not_carried } of all) {
-      if (!carried) return not_carried ? `${participant}: ${not_carried}` : "";
+      if (!carried) return `${participant}: ${not_carried ?? "it has no offer"}`;
       if (!(branch instanceof Mysql)) return `${participant}: another copy of the package has the connection`;
       if (branch.source.lender?.isSingle) return `${participant}: the database is a single connection, and no pool`;
       if (!branch.database.isMariadb) return `${participant}: the server is not MariaDB`;

@@ -1,13 +1,13 @@
 // The commit of a transaction that has at most one writer, and so needs no cluster.
 
-import type { Branch } from "../branches/branch";
-import { FURTHER_WAIT } from "../branches/starving";
-import { Unknown } from "../common/errors";
-import { abortable, briefly, CLEANUP, ignore, onAbort } from "../common/waiting";
-import { CommitMarker } from "../markers/commit";
-import { sideAt } from "../markers/upkeep";
-import type { Plan, Writer } from "./one-phase";
-import type { State } from "./state";
+import type { Branch } from "../branches/branch.js";
+import { FURTHER_WAIT } from "../branches/starving.js";
+import { Unknown } from "../common/errors.js";
+import { abortable, briefly, CLEANUP, ignore, onAbort } from "../common/waiting.js";
+import { CommitMarker } from "../markers/commit.js";
+import { sideAt } from "../markers/upkeep.js";
+import type { Plan, Writer } from "./one-phase.js";
+import type { State } from "./state.js";
 
 /** After a failure, the caller rolls the readers back. */
 export async function commitDirectly(state: State, { writer, readers }: Plan, signal?: AbortSignal): Promise<void> {
@@ -33,7 +33,7 @@ class DirectCommit {
     private readonly writer: Writer,
   ) {
     const { held, key, table } = writer;
-    const side = sideAt(state.cluster, held.visit.participant, held.database, (millis) => this.makeRoom(millis));
+    const side = sideAt(state.cluster, held.entry.participant, held.database, (millis) => this.makeRoom(millis));
     this.marker = new CommitMarker(side, key, table);
   }
 

@@ -1,14 +1,15 @@
-// The course of one `at` at a registered database. All such blocks at one database share a branch.
+// The course of one `at`. All blocks at one database share a branch.
 
-import type { Entry } from "../branches/branch";
-import { inside, scopes } from "../branches/scopes";
-import { checkFunction, checkName, finished } from "../common/checks";
-import { NotPrepared, unwrapped } from "../common/errors";
-import { allEnded } from "../common/waiting";
-import { blockAt, cannotTakeBack, checkedEntry, prepare, receive } from "./blocks";
-import type { Held, Registry } from "./holdings";
-import type { State } from "./state";
-import type { AtOptions } from "./transaction";
+import type { Branch, Entry } from "../branches/branch.js";
+import { takeMessage } from "../branches/inbox.js";
+import { scopes } from "../branches/scopes.js";
+import { checkFunction, checkName } from "../common/checks.js";
+import { NotPrepared, unwrapped } from "../common/errors.js";
+import { allEnded } from "../common/waiting.js";
+import { blockAt, cannotTakeBack, checkedEntry } from "./blocks.js";
+import type { Held, Registry } from "./holdings.js";
+import type { State } from "./state.js";
+import type { AtOptions } from "./transaction.js";
 
 export async function enter<R>(
   state: State,
@@ -20,14 +21,17 @@ export async function enter<R>(
   const what = blockAt(participant);
   const { holdings } = state;
   const { entry, held } = state.require(what, () => {
+    if (typeof options === "function") {
+      throw new TypeError("`at` takes no pool or connection: register that with the option `databases` of the client");
+    }
     checkFunction(work);
     checkName(participant);
     if (!holdings.isEntered(participant)) state.checkNew(participant);
-    const entry = checkedEntry(state, participant, options, true);
+    const entry = checkedEntry(state, participant, options);
     return { entry, held: holdings.enter(entry, registry) };
   });
   // The caller of a joined transaction commits as soon as the outermost block has ended.
-  const prepares = state.isForeign && !scopes().some((scope) => scope.state === state && isOfEntry(scope));
+  const prepares = state.isForeign && !scopes().some((scope) => scope.state === state && scope.branch);
   // Blocks at the same database are inside its savepoint.
   state.additions++;
   held.entries++;
@@ -38,12 +42,14 @@ export async function enter<R>(
   held.running++;
   let isRecoverable = false;
   try {
-    await (held.turn = held.turn.then(() => begin(state, held, entry)));
+    const begun = held.turn.then(() => begin(state, held, entry));
+    held.turn = begun;
+    const branch = await begun;
     state.checkOpen();
     isRecoverable = options.savepoint === true;
-    const result = await state.race(run(held, work, isRecoverable)).finally(() => held.running--);
+    const result = await state.race(run(branch, work, isRecoverable)).finally(() => held.running--);
     isRecoverable = false;
-    if (!held.running) held.branch?.gate.throwObstacle();
+    if (!held.running) branch.gate.throwObstacle();
     if (prepares) await prepareJoined(state, held);
     return result;
   } catch (thrown) {
@@ -60,34 +66,23 @@ export async function enter<R>(
   }
 }
 
-function isOfEntry({ branch, isMock }: ReturnType<typeof scopes>[number]): boolean {
-  return Boolean(branch?.visit.isRegistered ?? isMock);
-}
-
-async function begin(state: State, held: Held, entry: Entry): Promise<void> {
+async function begin(state: State, held: Held, entry: Entry): Promise<Branch> {
   const { participant, isolation, lock, once } = entry;
+  const branch = await (held.hasBegun ? (held.branch as Branch) : state.holdings.open(held, entry));
   if (!held.hasBegun) {
-    const branch = await state.holdings.open(held, entry);
-    await branch?.begin();
-    if (branch?.session.afterBegin) await branch.gate.block(() => branch.session.afterBegin?.());
+    await branch.begin();
+    if (branch.session.afterBegin) await branch.gate.block(() => branch.session.afterBegin?.());
     held.hasBegun = true;
-  } else if (isolation && isolation !== (held.visit.isolation ?? held.branch?.isolation.toLowerCase())) {
+  } else if (isolation && isolation !== (held.entry.isolation ?? branch.isolation.toLowerCase())) {
     throw new NotPrepared(`${participant}: only the first block can set the isolation level, and this one has another`);
-  } else if (lock?.some((statement) => !held.visit.lock?.includes(statement))) {
+  } else if (lock?.some((statement) => !held.entry.lock?.includes(statement))) {
     throw new NotPrepared(`${participant}: only the first block can have the option \`lock\``);
   }
-  if (!once) return;
-  held.visit.once = once;
-  await receive(held.visit, held.branch);
+  if (once) await takeMessage(branch, (held.entry.once = once));
+  return branch;
 }
 
-function run<R>(
-  { branch, database, visit }: Held,
-  work: (handle: unknown) => R,
-  savepoint: boolean,
-): Promise<Awaited<R>> {
-  if (!branch) return inside({ state: visit.state, isMock: true }, () => finished(work, database));
-  const { gate, session } = branch;
+function run<R>({ gate, session }: Branch, work: (handle: unknown) => R, savepoint: boolean): Promise<Awaited<R>> {
   const own = () => work(session.handle);
   return savepoint ? gate.block(() => gate.savepoint(own, undefined, true)) : gate.block(own);
 }
@@ -95,7 +90,7 @@ function run<R>(
 async function prepareJoined(state: State, own: Held): Promise<void> {
   if (own.running) {
     throw new NotPrepared(
-      `${own.visit.participant}: two blocks of a joined transaction overlap. Put both into a third one`,
+      `${own.entry.participant}: two blocks of a joined transaction overlap. Put both into a third one`,
     );
   }
   const all = state.holdings.take(state.holdings.idle());
@@ -107,18 +102,19 @@ async function prepareJoined(state: State, own: Held): Promise<void> {
     state.checkOpen();
     state.checkWhole();
   } finally {
-    // This service never learns the outcome. The fake ends the branches that it holds.
-    const isHeld = ({ visit }: Held) => state.cluster.standIn && state.parts.has(visit.participant);
-    await Promise.all(all.map((held) => isHeld(held) || held.branch?.abandon()));
+    // This service never learns the outcome.
+    await Promise.all(all.map(({ branch }) => branch?.abandon()));
   }
 }
 
 /** Prepares in parallel. It fails only when all have ended: an abort must not overtake a PREPARE. */
 export async function prepareAll(state: State, all: Held[], isPrompt: boolean): Promise<void> {
   await allEnded(
-    all.map(async ({ visit: entry, branch }) => {
-      if (branch?.source.enclose) await branch.prepare(isPrompt);
-      else state.parts.set(entry.participant, { prepared: await prepare(state, entry, branch, isPrompt) });
+    all.map(async ({ entry: { participant }, branch }) => {
+      const own = branch as Branch;
+      if (own.source.enclose) return void (await own.prepare(isPrompt));
+      state.prepared.push(participant);
+      state.parts.set(participant, { prepared: await own.prepare(isPrompt) });
     }),
   );
 }

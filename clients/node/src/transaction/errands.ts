@@ -1,5 +1,5 @@
-import { Unavailable, Unknown } from "../common/errors";
-import type { State } from "./state";
+import { Unavailable, Unknown } from "../common/errors.js";
+import type { State } from "./state.js";
 
 /** Sends the starts and the signals that depend on the commit. Returns whether a saga now waits for the outcome. */
 export async function sendErrands({ cluster, id, starts, signals }: State, signal?: AbortSignal): Promise<boolean> {

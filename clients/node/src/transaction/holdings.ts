@@ -1,28 +1,28 @@
 // The connections of registered databases that one transaction holds until its end.
 
-import { branchFor } from "../branches";
-import type { Branch, Entry } from "../branches/branch";
-import { FURTHER_WAIT } from "../branches/starving";
-import { Conflict, NotPrepared } from "../common/errors";
-import { shared } from "../common/shared";
-import { registeredSource } from "../drivers/sources";
-import type { State } from "./state";
+import { branchFor } from "../branches/index.js";
+import type { Branch, Entry } from "../branches/branch.js";
+import { FURTHER_WAIT } from "../branches/starving.js";
+import { Conflict, NotPrepared } from "../common/errors.js";
+import { shared } from "../common/shared.js";
+import { registeredSource } from "../drivers/sources.js";
+import type { State } from "./state.js";
 
 /** The option `databases` of a client. */
 export type Registry = Readonly<Record<string, object>>;
 
-/** Its names are those that other copies of the package use. */
+/** What a transaction holds at one database. */
 export interface Held {
   /** That of the first block. */
-  visit: Entry;
+  entry: Entry;
   database: object;
   registry: Registry;
-  /** A mock has none. */
+  /** It has none until the database is described. */
   branch?: Branch;
-  opened?: Promise<void>;
+  opened?: Promise<Branch>;
   hasBegun?: boolean;
   /** Blocks begin one after another. */
-  turn: Promise<void>;
+  turn: Promise<unknown>;
   entries: number;
   running: number;
 }
@@ -81,21 +81,16 @@ export class Holdings {
   }
 
   /** Takes the connection for the first block. */
-  async open(held: Held, entry: Entry): Promise<Branch | undefined> {
+  async open(held: Held, entry: Entry): Promise<Branch> {
     const [{ state }, { registry }] = [this, held];
     for (const participant of this.reserved) {
       if (!Object.hasOwn(registry, participant) || (state.entered.has(participant) && !this.all.has(participant)))
         continue;
-      await this.connect(this.all.get(participant) ?? this.add({ state, participant, isRegistered: true }, registry));
+      await this.connect(this.all.get(participant) ?? this.add({ state, participant }, registry));
     }
-    await this.connect(held);
-    Object.assign(held.visit, entry);
-    return held.branch;
-  }
-
-  /** Takes over the branch of a block with a passed database, if that must stay open until the outcome is known. */
-  keep(branch: Branch): void {
-    Object.assign(this.add(branch.entry, {}), { branch, entries: 1 });
+    const branch = await this.connect(held);
+    Object.assign(held.entry, entry);
+    return branch;
   }
 
   /** Independent work needs connections of its own, and the transactions that wait for it may hold them all. */
@@ -105,7 +100,7 @@ export class Holdings {
     let hasWarned = false;
     const timer = setInterval(() => {
       if (state.phase !== "open") return clearInterval(timer);
-      const names = this.connected().map(({ visit }) => visit.participant);
+      const names = this.connected().map(({ entry }) => entry.participant);
       if (!names.length) return;
       const text = `${names.join(", ")}: ${INDEPENDENT}`;
       if (performance.now() > until) state.stop(new Conflict(text));
@@ -117,19 +112,19 @@ export class Holdings {
 
   /** Forgets these, and returns them. */
   take(some: Held[]): Held[] {
-    for (const { visit } of some) this.all.delete(visit.participant);
+    for (const { entry } of some) this.all.delete(entry.participant);
     return some;
   }
 
   /** Rolls back. With `some`, the transaction may go on, and enter those again. */
   async abandon(some?: Held[]): Promise<void> {
-    for (const { visit } of some ?? []) this.state.entered.delete(visit.participant);
+    for (const { entry } of some ?? []) this.state.entered.delete(entry.participant);
     await Promise.all((some ? this.take(some) : [...this.all.values()]).map(({ branch }) => branch?.abandon()));
   }
 
   private add(entry: Entry, registry: Registry): Held {
     const held = {
-      visit: entry,
+      entry,
       registry,
       database: registry[entry.participant],
       turn: Promise.resolve(),
@@ -140,16 +135,16 @@ export class Holdings {
     return held;
   }
 
-  private connect(held: Held): Promise<void> {
+  private connect(held: Held): Promise<Branch> {
     return (held.opened ??= (async () => {
       const { state } = this;
-      const source = registeredSource(held.database, state.cluster.standIn !== undefined);
-      if (!source) return;
+      const source = registeredSource(held.database);
       const described = state.onePhase && !source.enclose ? await state.onePhase.describe(held, source) : undefined;
-      const branch = await branchFor(held.visit, source, described);
+      const branch = await branchFor(held.entry, source, described);
       state.checkOpen();
       held.branch = branch;
       await this.waitFor(held, branch);
+      return branch;
     })());
   }
 
@@ -157,8 +152,8 @@ export class Holdings {
    * Requests that enter two databases in opposite orders can hold all connections of both pools. The one that goes against
    * the order of the names gives way. A wait that is only slow, such as one for a new connection, goes on.
    */
-  private async waitFor({ database, visit }: Held, branch: Branch): Promise<void> {
-    const isAgainstOrder = () => this.connected().some((held) => held.visit.participant > visit.participant);
+  private async waitFor({ database, entry }: Held, branch: Branch): Promise<void> {
+    const isAgainstOrder = () => this.connected().some((held) => held.entry.participant > entry.participant);
     const wait = { holdings: this, database, isAgainstOrder };
     const cycleWait = CYCLE_WAIT * (1 + Math.random());
     const mustGiveWay = (waited: number) => {

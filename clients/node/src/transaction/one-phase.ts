@@ -1,17 +1,17 @@
 // An attempt that asks the cluster nothing until it needs it, by the rules of docs/internals/one-phase.md.
 
-import type { Branch } from "../branches/branch";
-import { checkLateIdentity } from "../branches/identity";
-import { Postgres } from "../branches/postgres";
-import type { Source } from "../branches/source";
-import { millisOf } from "../cluster/clock";
-import type { Database } from "../cluster/cluster";
-import { Conflict } from "../common/errors";
-import { newKey } from "../markers/keys";
-import STATEMENTS from "../markers/one-phase.json";
-import { Upkeep } from "../markers/upkeep";
-import type { Held } from "./holdings";
-import type { State } from "./state";
+import type { Branch } from "../branches/branch.js";
+import { checkLateIdentity } from "../branches/identity.js";
+import { Postgres } from "../branches/postgres.js";
+import type { Source } from "../branches/source.js";
+import { millisOf } from "../cluster/clock.js";
+import type { Database } from "../cluster/cluster.js";
+import { Conflict } from "../common/errors.js";
+import { newKey } from "../markers/keys.js";
+import STATEMENTS from "../markers/one-phase.json" with { type: "json" };
+import { Upkeep } from "../markers/upkeep.js";
+import type { Held } from "./holdings.js";
+import type { State } from "./state.js";
 
 // By how many milliseconds the clock of an id may differ from the cluster's.
 const SKEW_MAX = 10_000;
@@ -37,7 +37,7 @@ export class OnePhase {
   constructor(private readonly state: State) {}
 
   /** Describes a registered database in place of the cluster. */
-  describe({ visit: { participant }, database }: Held, source: Source): Promise<Database> {
+  describe({ entry: { participant }, database }: Held, source: Source): Promise<Database> {
     const upkeep = Upkeep.of(this.state.cluster, participant, database, source);
     this.upkeeps.set(participant, upkeep);
     return this.state.race(upkeep.beforeBranch());
@@ -46,7 +46,7 @@ export class OnePhase {
   /** Returns nothing if the transaction goes through the cluster. Otherwise it has its new id from now on. */
   async choose(all: Held[]): Promise<Plan | undefined> {
     const { state, upkeeps } = this;
-    const branches = all.flatMap(({ visit, branch }) => (branch && upkeeps.has(visit.participant) ? [branch] : []));
+    const branches = all.flatMap(({ entry, branch }) => (branch && upkeeps.has(entry.participant) ? [branch] : []));
     if (this.needsCluster() || branches.length < all.length || branches.filter(isKnownWriter).length > 1) return undefined;
     const reads = await Promise.all(branches.map(hasOnlyRead));
     const [readers, writers] = [branches.filter((_, i) => reads[i]), all.filter((_, i) => !reads[i])];
@@ -65,7 +65,7 @@ export class OnePhase {
   /** Does what the branches have left out, before any of them is prepared. */
   async catchUp(all: Held[], signal?: AbortSignal): Promise<void> {
     const { cluster } = this.state;
-    const late = all.flatMap(({ visit, branch }) => (branch && this.upkeeps.has(visit.participant) ? [branch] : []));
+    const late = all.flatMap(({ entry, branch }) => (branch && this.upkeeps.has(entry.participant) ? [branch] : []));
     const check = async (branch: Branch) => {
       const { participant } = branch.entry;
       await checkLateIdentity(branch, cluster.known(participant) ?? (await cluster.check(participant, signal)));
@@ -75,7 +75,7 @@ export class OnePhase {
   }
 
   /** The cluster judges by an id's time whether it could have forgotten the transaction. */
-  async checkClock(signal?: AbortSignal): Promise<void> {
+  private async checkClock(signal?: AbortSignal): Promise<void> {
     const { cluster, id } = this.state;
     const now = millisOf(cluster.localId() ?? (await cluster.fetchId(signal)));
     const skew = Math.abs(millisOf(id) + performance.now() - this.began - now);
@@ -85,13 +85,13 @@ export class OnePhase {
   }
 
   private needsCluster(): boolean {
-    const { isIdRead, parts, prepared, starts, signals } = this.state;
-    return isIdRead || parts.size + prepared.length + starts.length + signals.length > 0;
+    const { isIdRead, parts, starts, signals } = this.state;
+    return isIdRead || parts.size + starts.length + signals.length > 0;
   }
 
   /** Returns nothing unless the branch can commit a marker, and can tell whether that is durable. */
   private async asWriter(held: Held): Promise<Writer | undefined> {
-    const [branch, upkeep] = [held.branch as Branch, this.upkeeps.get(held.visit.participant) as Upkeep];
+    const [branch, upkeep] = [held.branch as Branch, this.upkeeps.get(held.entry.participant) as Upkeep];
     const { table } = upkeep;
     if (branch.hasBinaryLog) return void upkeep.warnOfBinaryLog();
     if (!table) return void upkeep.warnOfLack();

@@ -1,29 +1,23 @@
-import type { Engine } from "../branches/fate";
-import { scopes, waitingAround } from "../branches/scopes";
-import type { Source } from "../branches/source";
-import { awaited, isFinal, isTransient } from "../branches/transient";
-import { millisOf } from "../cluster/clock";
-import type { Cluster } from "../cluster/cluster";
-import { Turns } from "../cluster/turns";
-import { checkedId, checkFunction, checkName, checkOptions, finished } from "../common/checks";
-import { shown } from "../common/errors";
-import { shared } from "../common/shared";
-import { type Abortable, abortable, Backoff, ignore } from "../common/waiting";
-import type { Shape } from "../drivers/shapes";
-import { parseOnePhaseId } from "../markers/keys";
-import { runAttempt } from "./attempt";
-import type { Registry } from "./holdings";
-import { OnePhase } from "./one-phase";
-import { joinable, type PassedBlock, State } from "./state";
-import { Transaction } from "./transaction";
+import { scopes, waitingAround } from "../branches/scopes.js";
+import { awaited, isFinal, isTransient } from "../branches/transient.js";
+import { millisOf } from "../cluster/clock.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { Turns } from "../cluster/turns.js";
+import { checkedId, checkFunction, checkName, checkOptions, finished } from "../common/checks.js";
+import { shown } from "../common/errors.js";
+import { shared } from "../common/shared.js";
+import { type Abortable, abortable, Backoff, ignore } from "../common/waiting.js";
+import { parseOnePhaseId } from "../markers/keys.js";
+import { runAttempt } from "./attempt.js";
+import type { Registry } from "./holdings.js";
+import { OnePhase } from "./one-phase.js";
+import { State } from "./state.js";
+import { Transaction } from "./transaction.js";
 
 const NESTED = "a nested transaction";
 const NOT_PASSED =
   "this call runs in the context of another transaction. To join that one, pass it as the option `transaction`. " +
   "For separate work, use `independent`";
-
-/** The fake's cluster, which all clients use in place of their own. */
-export const substitute = shared<{ cluster?: Engine }>("substitute", () => ({}));
 
 /** What a `TestServer` changes for all its clients. */
 export interface Fixture {
@@ -31,8 +25,6 @@ export interface Fixture {
   readonly isEnclosing?: boolean;
   /** Replaces the databases that are inside a test's transaction. */
   registry(databases: Registry): Registry;
-  /** The same for a database that is passed to a block. */
-  passed(participant: string, shape: Shape): Source | undefined;
   /** Is told of each attempt at a step. */
   follow(state: State, ended: Promise<void>): void;
 }
@@ -62,27 +54,22 @@ export class Runner {
   readonly workers = new Set<Abortable>();
 
   constructor(
-    /** It has the client's logger, also while the fake is in use. */
-    public own: Cluster,
+    /** A `TestServer` replaces it. */
+    public cluster: Cluster,
     readonly databases: Registry,
-    readonly passedBlock: PassedBlock,
     private readonly retryOn?: (error: unknown) => boolean,
     private readonly onePhase = false,
   ) {}
 
-  get cluster(): Engine {
-    return substitute.cluster ?? this.own;
-  }
-
   get registry(): Registry {
-    return fixtureOf(this.own)?.registry(this.databases) ?? this.databases;
+    return fixtureOf(this.cluster)?.registry(this.databases) ?? this.databases;
   }
 
-  /** Calls `then` with the transaction to join. If that is committing, its outcome comes first. */
+  /** Calls `then` with the transaction to join, if one is `given`. Otherwise, it must not run inside another one. */
   withOuter<R>(given: Transaction | undefined, then: (outer?: State) => Promise<R>, asked?: State): Promise<R> {
     if (given !== undefined) {
       if (!given?.state) return Promise.reject(new TypeError("`transaction` is none of `transact`"));
-      return given.state.reported(then(joinable(given.state, this.passedBlock)));
+      return given.state.reported(then(given.state));
     }
     const outer = scopes().find(({ state }) => {
       const isOver = state.isForeign && state.phase === "open" && !(state as State).running.length;
@@ -90,10 +77,10 @@ export class Runner {
     })?.state as State | undefined;
     if (!outer) return then();
     const again = () => this.withOuter(given, then, outer);
+    // If that is committing, its outcome comes first.
     if (outer.phase === "committing" && outer.decision) return outer.decision.catch(ignore).then(again);
     // If the clusters do not tell, they count as one, so that the work cannot commit alone.
     if (outer !== asked && !this.cluster.isSame(outer.cluster)) return outer.reported(this.identify(outer).then(again));
-    if (!Object.keys(this.registry).length) return outer.reported(then(joinable(outer, this.passedBlock)));
     // A saga's call promises no atomicity. Any other context may be that of another request.
     return outer.step?.isCall ? then() : outer.reported(Promise.reject(outer.refuse(NOT_PASSED)));
   }
@@ -112,11 +99,11 @@ export class Runner {
   }
 
   run<R>(work: (transaction: Transaction) => R, options: TransactOptions, patience: number) {
-    // A client without databases of its own works with those of the transaction that it is given.
-    const registry = { ...options?.transaction?.registry, ...this.registry };
-    return this.withOuter(options?.transaction, (outer) =>
-      outer ? nested(outer, registry, work, options) : this.retried(work, options, patience),
-    );
+    return this.withOuter(options?.transaction, (outer) => {
+      if (!outer) return this.retried(work, options, patience);
+      // A client without databases of its own works with those of the transaction that it is given.
+      return nested(outer, { ...options.transaction?.registry, ...this.registry }, work, options);
+    });
   }
 
   private async retried<R>(
@@ -132,7 +119,7 @@ export class Runner {
     const given = options.firstAttempt;
     // The id of a one-phase commit says nothing to the cluster.
     let first = given === undefined || parseOnePhaseId(given) ? undefined : checkedId(given);
-    let mayUseOnePhase = this.onePhase && !first && !cluster.standIn && !fixtureOf(this.own)?.isEnclosing;
+    let mayUseOnePhase = this.onePhase && !first && !fixtureOf(cluster)?.isEnclosing;
     // A caller that retries by itself does not say why, and its PREPAREs may be slow.
     let isPrompt = first === undefined;
     let reserved: readonly string[] = [...(options.databases ?? [])].sort();
@@ -140,13 +127,13 @@ export class Runner {
     const turns = new Turns(cluster, work);
     for (;;) {
       let state: State | undefined;
-      const hasTurn = !cluster.standIn && turns.isDue() && !waitingAround();
+      const hasTurn = turns.isDue() && !waitingAround();
       if (hasTurn) await turns.take(until, signal);
       try {
         const id = mayUseOnePhase ? cluster.guessId() : (cluster.localId() ?? (await cluster.fetchId(signal)));
         // The first id may be from a clock that was ahead. With it, the work would lose every conflict.
         if (this.onePhase && first && millisOf(id) < millisOf(first)) first = id;
-        state = new State(cluster, id, this.passedBlock, (first ??= id));
+        state = new State(cluster, id, (first ??= id));
         if (mayUseOnePhase) state.onePhase = new OnePhase(state);
         state.isPrompt = isPrompt;
         state.saves = saves;
@@ -171,7 +158,7 @@ export class Runner {
           if (performance.now() > until) throw error;
           await backoff.pause(signal);
         } while (down.length && !(await cluster.isBack(down, signal)));
-        this.own.warn(`retrying the work: ${shown(error).replace(/\s+/g, " ")}`);
+        cluster.warn(`retrying the work: ${shown(error).replace(/\s+/g, " ")}`);
       }
     }
   }

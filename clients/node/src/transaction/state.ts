@@ -1,12 +1,11 @@
-import type { Method } from "../branches/driver";
-import { type Engine, Fate, shownId, type StepLimits } from "../branches/fate";
-import { isCongestion } from "../branches/transient";
-import type { Commit, Next, Release, Signal, Votes } from "../cluster/protocol";
-import { NotPrepared } from "../common/errors";
-import type { Written } from "../common/values";
-import { Holdings } from "./holdings";
-import type { OnePhase } from "./one-phase";
-import type { AtOptions } from "./transaction";
+import { Fate, shownId, type StepLimits } from "../branches/fate.js";
+import { isCongestion } from "../branches/transient.js";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Commit, Next, Release, Signal, Votes } from "../cluster/protocol.js";
+import { NotPrepared } from "../common/errors.js";
+import type { Written } from "../common/values.js";
+import { Holdings } from "./holdings.js";
+import type { OnePhase } from "./one-phase.js";
 
 /** What the commit and the abort ask of the worker, if the transaction is an attempt at a step. */
 export interface StepHooks extends StepLimits {
@@ -19,9 +18,6 @@ export interface StepHooks extends StepLimits {
   release(error: unknown): Release;
 }
 
-/** Runs an `at` that has a pool or a connection as its argument. */
-export type PassedBlock = (state: State, name: string, database: object, work: Method, options: AtOptions) => Promise<unknown>;
-
 /** What a transaction has collected for its commit. Nested calls share it. */
 export class State extends Fate implements Commit {
   readonly parts = new Map<string, Written>();
@@ -33,13 +29,11 @@ export class State extends Fate implements Commit {
   readonly holdings = new Holdings(this);
   /** The databases that the work must enter. */
   readonly required = new Set<string>();
-  /** Whether the branches of registered databases say that the commit request follows at once. */
+  /** Whether its branches say that the commit request follows at once. */
   isPrompt = true;
   /** Whether the cluster has aborted it because that request came too late. */
   wasTooSlow = false;
   readonly entered = new Set<string>();
-  /** `entered`, for a copy of ebf3a2f2. */
-  readonly visited = this.entered;
   /** Where this process has prepared work, or has tried to. */
   readonly prepared: string[] = [];
   readonly hooks: (() => unknown)[] = [];
@@ -63,15 +57,14 @@ export class State extends Fate implements Commit {
   isInDoubt = false;
 
   constructor(
-    cluster: Engine,
+    cluster: Cluster,
     id: string,
-    readonly passedBlock: PassedBlock,
     private readonly first = id,
   ) {
     super(cluster, id);
   }
 
-  /** It counts as a read, also because a copy of ebf3a2f2 reads this when it hands both ids to the program. */
+  /** It counts as a read of the id. */
   get firstAttempt(): string {
     const id = this.readId();
     return this.first === this.id && this.phase !== "aborted" ? id : this.first;
@@ -90,7 +83,7 @@ export class State extends Fate implements Commit {
 
   /** If it has failed because it was blocked: its databases, with the one where it has waited at the end. */
   blockedAt(error: unknown): string[] | undefined {
-    if (this.cluster.standIn || this.step?.isCall || !(this.hasStarved || isCongestion(error))) return undefined;
+    if (this.step?.isCall || !(this.hasStarved || isCongestion(error))) return undefined;
     // A turn would need the cluster, and cannot help work in one database.
     if (this.onePhase && this.entered.size < 2) return undefined;
     return [...this.entered].filter((name) => name !== this.waitedAt).concat(this.waitedAt ?? []);
@@ -115,7 +108,7 @@ export class State extends Fate implements Commit {
       throw new TypeError(`a saga's call has no parts: move the work at ${participant} into a step`);
     if (this.parts.has(participant) || this.entered.has(participant)) {
       throw new NotPrepared(
-        `${participant} already has its part of this transaction: do all its work in one block, or register it`,
+        `${participant} already has its part of this transaction: do all its work in one part, or in one block`,
       );
     }
   }
@@ -138,9 +131,4 @@ export class State extends Fate implements Commit {
   leave(what: string): void {
     this.running.splice(this.running.indexOf(what), 1);
   }
-}
-
-/** If a copy of ebf3a2f2 has begun the transaction, adds what this copy needs to join it. */
-export function joinable(state: State, passedBlock: PassedBlock): State {
-  return state.entered ? state : Object.assign(state, { entered: state.visited, opened: new Set(), passedBlock });
 }

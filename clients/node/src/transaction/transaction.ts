@@ -1,12 +1,11 @@
-import type { Native } from "../branches/driver";
-import { checkFunction } from "../common/checks";
-import { shown } from "../common/errors";
-import type { Once } from "../common/receiving";
-import { appended, document, parsed, type Part, writtenPart } from "../common/values";
-import type { ConnectionOf, Databases, HandleOf } from "../drivers/handles";
-import { enter } from "./entry";
-import type { Registry } from "./holdings";
-import type { State } from "./state";
+import { checkFunction } from "../common/checks.js";
+import { shown } from "../common/errors.js";
+import type { Once } from "../common/receiving.js";
+import { appended, document, parsed, type Part, writtenPart } from "../common/values.js";
+import type { Databases, HandleOf } from "../drivers/handles.js";
+import { enter } from "./entry.js";
+import type { Registry } from "./holdings.js";
+import type { State } from "./state.js";
 
 /** An isolation level within one database. */
 export type Isolation = "read committed" | "repeatable read" | "serializable";
@@ -38,7 +37,7 @@ export class Transaction<D = Databases> {
   readonly registry: Registry;
 
   /** @internal */
-  constructor(state: State, registry: Registry = {}) {
+  constructor(state: State, registry: Registry) {
     this.registry = registry;
     this.state = state;
     if (state.onePhase) {
@@ -71,25 +70,10 @@ export class Transaction<D = Databases> {
   at<N extends keyof D & string, R>(
     participant: N,
     work: (handle: HandleOf<D[N]>) => R,
-    options?: AtOptions,
-  ): Promise<Awaited<R>>;
-  /**
-   * Runs `work` on one connection of `database`, and prepares what it has done. `database` is a `guarded` pool, Knex or
-   * Drizzle, or a single connection. A transaction has one such block for each participant.
-   */
-  at<C extends object, R>(
-    participant: string,
-    database: C,
-    work: (connection: ConnectionOf<C>) => R,
-    options?: AtOptions,
-  ): Promise<Awaited<R>>;
-  at(participant: string, ...[second, third, fourth]: Native[]): Promise<unknown> {
+    options: AtOptions = {},
+  ): Promise<Awaited<R>> {
     const { state } = this;
-    // Knex is a function, too.
-    const isRegistered = typeof second === "function" && typeof third !== "function" && !second.withUserParams;
-    const end = isRegistered
-      ? enter(state, this.registry, participant, second, third === undefined ? {} : third)
-      : state.passedBlock(state, participant, second, third, fourth === undefined ? {} : fourth);
+    const end = enter(state, this.registry, participant, work as (handle: unknown) => R, options);
     state.blocks.push(end);
     return state.reported(end);
   }

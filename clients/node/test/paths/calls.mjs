@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Later, Refused } from "triumvir";
 import { described, ending, gate, ignore, nest, OutOfStock, raise, until, working } from "../helpers.mjs";
-import { awaitHeartbeats, fake, HOUR, kind, refuse, results, stuck } from "./world.mjs";
+import { awaitHeartbeats, HOUR, kind, refuse, results, stuck } from "./world.mjs";
 
 export function declareCalls() {
   test("heartbeats carry a call beyond its timeout, and the next attempt gets their progress", async (test) => {
@@ -183,12 +183,11 @@ export function declareCalls() {
     working(test, saga);
     const given = { zone: "Asia/Kolkata", input: { format: "pdf" } };
     const { next_millis, ...schedule } = await saga.schedule("often", "* * * * * *", given);
-    const policies = fake ? {} : { overlap: "allow", catch_up_millis: null, paused: false, last: null, left_out_millis: null };
+    const policies = { overlap: "allow", catch_up_millis: null, paused: false, last: null, left_out_millis: null };
     assert.deepEqual(schedule, { name: "paths-report/often", cron: "* * * * * *", ...given, ...policies });
-    assert.equal(next_millis === null, Boolean(fake));
+    assert(Number.isInteger(next_millis));
     await saga.schedule("often", "* * * * * *", given);
     assert.deepEqual((await saga.schedules()).map(({ name }) => name), [schedule.name]);
-    for (const at of fake ? [0, 1000] : []) fake.fire(saga.kind, "often", at);
     await until(() => inputs.size >= 2);
     for (let times = 0; times < 2; times++) await saga.unschedule("often");
     assert.deepEqual(await saga.schedules(), []);

@@ -96,7 +96,7 @@ export function declareCourses() {
       await saga.handle("none").signal("say", "lost", { transaction });
     };
     await assert.rejects(client.transact(two), Refused);
-    await rolledBack(() => handle.signal("say", "at once"));
+    await rolledBack(() => client.independent(() => handle.signal("say", "at once")));
     await client.transact((transaction) => handle.signal("say", "committed", { transaction }));
     const send = (step) => handle.signal("say", `step ${step.failures}`, { transaction: step });
     const sender = kind("sender").step("send", (step) => send(step).then(() => step.failures || raise()));
@@ -195,7 +195,7 @@ export function declareCourses() {
     const saga = await receiver.start(1);
     const send = (step) =>
       saga.signal("add", null, { transaction: step }).then(
-        () => saga.cancel().then(ignore),
+        () => client.independent(() => saga.cancel()).then(ignore),
         ({ code }) => [step.failures, code],
       );
     const sender = kind("too-late").step("send", send);

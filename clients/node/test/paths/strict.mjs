@@ -1,15 +1,14 @@
-// A strict client refuses the signals and cancels that a rollback would not take back.
+// A client refuses the signals and cancels that a rollback would not take back.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { described, ending, ignore, mistake, newClient, OutOfStock, raise, working } from "../helpers.mjs";
-import { client as lax, kind, queued, results } from "./world.mjs";
-
-const strictClient = () => newClient({ replicas: lax.runner.own.replicas.all, strict: true });
+import { described, ending, ignore, mistake, working } from "../helpers.mjs";
+import { client as other } from "../shop.mjs";
+import { client, kind, queued, results } from "./world.mjs";
 
 /** Returns a kind whose sagas queue signals, and the one with the key 1. */
-async function receiver(test, name, client) {
-  const cart = kind(name, {}, client).wait("gate").wait("next", { signals: ["add"] });
+async function receiver(test, name) {
+  const cart = kind(name).wait("gate").wait("next", { signals: ["add"] });
   working(test, cart);
   const saga = await cart.start(1);
   await described(saga, ({ state }) => state === "waiting");
@@ -17,16 +16,15 @@ async function receiver(test, name, client) {
 }
 
 export function declareStrict() {
-  test("a strict client sends nothing past its transaction", async (test) => {
-    const client = strictClient();
-    const [cart, saga] = await receiver(test, "strict-refused", client);
+  test("a client sends nothing past its transaction", async (test) => {
+    const [cart, saga] = await receiver(test, "strict-refused");
     for (const [send, advice] of [
       [() => saga.signal("add", 0), /pass the transaction as the option `transaction`.*`independent`/],
       [() => cart.signalOrStart(1, "add", 0, { transaction: undefined }), /the option `transaction`/],
       [() => saga.cancel(), /`onCommit`.*`independent`/],
     ]) {
       await assert.rejects(client.transact(send), mistake(advice));
-      await assert.rejects(lax.transact(send), mistake(advice));
+      await assert.rejects(other().transact(send), mistake(advice));
       await assert.rejects(client.transact(() => send().catch(ignore)), mistake(advice));
       // Without an `await`, the rejection does not end the process.
       await assert.rejects(client.transact(() => void send()), mistake(advice));
@@ -35,24 +33,20 @@ export function declareStrict() {
     assert.deepEqual([now.state, now.queued], ["waiting", []]);
   });
 
-  test("a strict client sends at once where that is meant", async (test) => {
-    const client = strictClient();
-    const [[cart, saga], [, laxSaga]] = await Promise.all([receiver(test, "strict-meant", client), receiver(test, "lax", lax)]);
-    await assert.rejects(lax.transact(() => laxSaga.signal("add", 0).then(() => raise())), OutOfStock);
-    assert.deepEqual(await queued(laxSaga, 1), [0]);
-
+  test("a client sends at once where that is meant", async (test) => {
+    const [[cart, saga], [, cancelled]] = await Promise.all([receiver(test, "strict-meant"), receiver(test, "strict-cancelled")]);
     await client.transact(async (t) => {
       await client.independent(() => cart.signalOrStart(1, "add", 1));
       await saga.signal("add", 2, { transaction: t });
-      t.onCommit(() => saga.signal("add", 3).then(() => laxSaga.cancel()));
+      t.onCommit(() => saga.signal("add", 3).then(() => cancelled.cancel()));
     });
-    assert.equal(await ending(laxSaga), "undone");
+    assert.equal(await ending(cancelled), "undone");
     const errors = [];
     async function careless({ failures }) {
       for (const sent of failures ? [] : [saga.signal("add", 0), saga.cancel()]) errors.push(await sent.catch(String));
       return failures > 0;
     }
-    const sender = kind("strict-sender", {}, client)
+    const sender = kind("strict-sender")
       .step("careless", careless)
       .call("call", (call) => saga.signal("add", 4, { id: call.key }).then(ignore));
     working(test, sender);

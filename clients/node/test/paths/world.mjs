@@ -1,17 +1,10 @@
-// The cluster and the fake run the tests in this directory, each in a process of its own.
+// What the tests in this directory share.
 
 import assert from "node:assert/strict";
 import { Refused } from "triumvir";
-import { described, ending, newClient, raise } from "../helpers.mjs";
+import { described, ending, raise, triumvir as client } from "../shop.mjs";
 
-export let client, fake;
-
-/** Gives the tests either a fake, or the replicas of a cluster. */
-export function enter(world) {
-  fake = world.fake;
-  client = newClient({ databases: {}, replicas: world.replicas });
-}
-
+export { client };
 export const HOUR = 3_600_000;
 export const refuse = () => raise(new Refused("no"));
 export const stuck = async (saga) => (await described(await saga, ({ state }) => state === "stuck")).stuck;

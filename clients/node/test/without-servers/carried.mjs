@@ -93,9 +93,9 @@ class Script {
     const kind = this.databases[i];
     const statements = { vote: [`vote ${all}`, "more"], commit: ["assert", `commit ${all}`] };
     const carried = { voter: `00${9 - i}`, lock: `1${i}`, unproved: "1231", ...statements };
-    const said = { lacks: { not_carried: "no offer" }, older: {} }[this.answers[`offer ${i}`]] ?? { carried };
+    const said = { lacks: { not_carried: "no offer" } }[this.answers[`offer ${i}`]] ?? { carried };
     this.begins++;
-    return { kind, prepare: "prepare", identity: { query: "name", value: "" }, ...said };
+    return { kind, first: ["begin"], identity: { query: "name", value: "" }, ...said };
   }
 
   answer(url, { participants, parts, wait, carried, not_carried }) {
@@ -173,12 +173,6 @@ for (const [name, answers, result, sends] of [
     `${CARRIED}; ${CLOSED}; hand over; abort`,
   ],
   ["two refusals", { record: "forbidden", "hand over": "forbidden" }, "refused", `${VOTED}; record; ${CLOSED}; hand over; abort`],
-  [
-    "an earlier cluster",
-    { "offer 0": "older", "offer 1": "older" },
-    "committed",
-    `prepare 0, prepare 1; ${CLOSED}; request without a word`,
-  ],
 ]) {
   test(`carried votes: ${name}`, async (test) => (await Script.start(test, BOTH, answers)).attempt(result, groupsOf(sends)));
 }

@@ -1,13 +1,14 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
+import { randomUUIDv7 } from "node:crypto";
+import { mkdir, mkdtempDisposable, symlink, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { json } from "node:stream/consumers";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { build } from "esbuild";
 import * as imported from "triumvir";
 import { messageId, Unavailable } from "triumvir";
 import { newClient, serve, setEnvironment } from "../helpers.mjs";
@@ -17,6 +18,62 @@ const put = (t) => t.add("keys", { operations: [{ put: { key: t.id, value: "1" }
 test("ESM and CommonJS get the same classes", () => {
   const required = createRequire(import.meta.url)("triumvir");
   for (const name of ["Triumvir", ...Object.keys(required)]) assert.equal(imported[name] ?? name, required[name]);
+});
+
+test("a TypeScript project in CommonJS compiles and runs", async () => {
+  await using project = await mkdtempDisposable(join(tmpdir(), "triumvir-"));
+  const [cwd, own] = [project.path, fileURLToPath(new URL("../..", import.meta.url))];
+  await mkdir(join(cwd, "node_modules"));
+  await symlink(own, join(cwd, "node_modules/triumvir"));
+  const program = `import { Triumvir } from "triumvir";
+    import { TestServer } from "triumvir/testing";
+    class Client extends Triumvir {}
+    const kind: string = new Client().saga("order").kind;
+    console.log(kind, typeof TestServer.start, typeof require);`;
+  await writeFile(join(cwd, "main.cts"), program);
+  const node = (...args) => promisify(execFile)(process.execPath, args, { cwd });
+  const types = ["--types", "node", "--typeRoots", join(own, "node_modules/@types"), "--skipLibCheck"];
+  await node(join(own, "node_modules/typescript/bin/tsc"), "--module", "nodenext", "--target", "es2025", ...types, "main.cts");
+  assert.deepEqual(await node("main.cjs"), { stdout: "order function function\n", stderr: "" });
+});
+
+test("a setting that does not exist names what to use", async (test) => {
+  assert.throws(() => newClient({ strict: true }), /TypeError: delete the option `strict`/);
+  await using directory = await mkdtempDisposable(join(tmpdir(), "triumvir-"));
+  await writeFile(join(directory.path, "ca.crt"), "");
+  const replica = await serve(test, (_, response) => response.writeHead(404).end());
+  setEnvironment(test, { REPLICAS: replica, CREDENTIALS: "", TRIUMVIR_REPLICAS: "", TRIUMVIR_CREDENTIALS: "" });
+  await assert.rejects(newClient().transact(assert.fail), /TypeError: set TRIUMVIR_REPLICAS/);
+  process.env.CREDENTIALS = directory.path;
+  assert.throws(() => newClient({ replicas: replica }), /TypeError: set TRIUMVIR_CREDENTIALS/);
+});
+
+test("a request is retried while a new cluster raises its feature level", async (test) => {
+  const problem = { code: "TV0001", reason: "feature-level", retry: "same-request", applied: "not-applied" };
+  const answers = [[503, problem], [200, { state: "starting" }]];
+  const replica = await serve(test, (_, response) => {
+    const [status, answer] = answers.shift();
+    response.writeHead(status).end(JSON.stringify(answer));
+  });
+  await newClient({ replicas: [replica] }).saga("order").start(1);
+  assert.deepEqual(answers, []);
+});
+
+test("`parts` shows the parts as the cluster gets them", async (test) => {
+  let sent;
+  const replica = await serve(test, async (request, response) => {
+    sent = await json(request);
+    response.end(JSON.stringify({ id: randomUUIDv7(), participants: [], results: {} }));
+  });
+  const { parts } = await newClient({ replicas: [replica] }).transact((t) => {
+    const message = { to: "a", data: Buffer.from([255]), key: Buffer.from("k"), headers: { h: Buffer.from([0]) } };
+    t.add("events", { publish: [message] });
+    t.add("events", { publish: [Object.assign(message, { data: 2n ** 64n, key: undefined, headers: undefined })] });
+    return t;
+  });
+  const first = { to: "a", base64: "/w==", key: "k", headers: { h: { hex: "00" } } };
+  assert.deepEqual(parts.events.publish, [first, { to: "a", data: "18446744073709551616" }]);
+  assert.deepEqual(sent.parts, [{ at: "events", publish: [first, { to: "a", data: 2 ** 64 }] }]);
 });
 
 test("after a cancelled request, the next one goes to another replica", async (test) => {
@@ -86,16 +143,4 @@ test("the id of a message", () => {
   assert.throws(() => messageId(kafka({}), { header: "id" }), RangeError);
   assert.throws(() => messageId({ fields: {}, properties: {} }), RangeError);
   assert.throws(() => messageId(kafka({}).message), TypeError);
-});
-
-test("`managed` says once why not to use it", async (test) => {
-  const directory = await mkdtemp(join(tmpdir(), "triumvir-"));
-  test.after(() => rm(directory, { recursive: true }));
-  const outfile = join(directory, "bundle.mjs");
-  const stdin = { contents: 'export * from "triumvir"', resolveDir: fileURLToPath(new URL(".", import.meta.url)) };
-  await build({ stdin, outfile, bundle: true, minify: true, format: "esm", platform: "node" });
-  const program = `const { managed } = await import(${JSON.stringify(outfile)});
-    for (const _ of [1, 2]) managed({ getTypeParser() {}, query() {} });`;
-  const { stderr } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
-  assert.equal(stderr.match(/Use `guarded`/g).length, 1);
 });

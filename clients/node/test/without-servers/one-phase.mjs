@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Malformed } from "triumvir";
-import { fakeFor, ignore, newClient, serve } from "../helpers.mjs";
+import { newClient, serve } from "../helpers.mjs";
 
 const KEY = "01900000-0000-8000-8000-000000000000";
 const contents = (path) => readFileSync(new URL(path, import.meta.url));
@@ -11,20 +11,11 @@ test("the package has the original statements of one-phase commits", () => {
   const original = contents("../../../one-phase.json");
   assert(contents("../../src/markers/one-phase.json").equals(original));
   // The compiler indents them anew.
-  for (const build of ["dist", "dist/module"]) {
-    assert.deepEqual(JSON.parse(contents(`../../${build}/markers/one-phase.json`)), JSON.parse(original));
-  }
+  assert.deepEqual(JSON.parse(contents("../../dist/markers/one-phase.json")), JSON.parse(original));
 });
 
 test("`onePhase` is true or false", () => {
   assert.throws(() => newClient({ onePhase: "false" }), /onePhase is true or false/);
-});
-
-test("with the fake, `onePhase` has no effect", async (test) => {
-  const fake = fakeFor(test);
-  await newClient({ databases: { orders: {} }, onePhase: true }).transact((t) => t.at("orders", ignore));
-  assert.deepEqual(fake.committed.map(({ parts }) => parts), [{ orders: { prepared: true } }]);
-  assert.match(fake.committed[0].id, /^\w{8}-\w{4}-7/);
 });
 
 test("the cluster is not asked about the id of a one-phase commit", async (test) => {

@@ -1,24 +1,11 @@
 import assert from "node:assert/strict";
-import { after, before, describe, test } from "node:test";
+import { test } from "node:test";
 import { Later, Malformed } from "triumvir";
-import { Fake } from "triumvir/testing";
-import { ignore, workersStopped } from "../helpers.mjs";
-import { declareCalls } from "../paths/calls.mjs";
-import { declareCourses } from "../paths/courses.mjs";
-import { declareStrict } from "../paths/strict.mjs";
-import { client, enter, fake, kind } from "../paths/world.mjs";
-
-describe("paths in the fake", { concurrency: true }, () => {
-  before(() => enter({ fake: Fake.start() }));
-  after(() => workersStopped().then(() => fake.stop()));
-  declareCourses();
-  declareCalls();
-  declareStrict();
-});
+import { ignore, newClient } from "../helpers.mjs";
 
 test("mistakes in waits, limits, signals and schedules are refused where they are made", async () => {
-  enter({});
-  const saga = kind("declared").wait("plain").wait("queue", { signals: ["add"] });
+  const client = newClient();
+  const saga = client.saga("declared").wait("plain").wait("queue", { signals: ["add"] });
   for (const signals of [[], "add", ["a", "a"], ["a b"], ["plain"]]) {
     assert.throws(() => saga.wait("other", { signals }), Malformed);
   }

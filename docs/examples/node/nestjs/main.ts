@@ -25,7 +25,7 @@ type Databases = { orders: DataSource; stock: DataSource };
 @Injectable()
 class Client extends Triumvir<Databases> {
   constructor(@InjectDataSource("orders") orders: DataSource, @InjectDataSource("stock") stock: DataSource) {
-    super({ databases: { orders: guarded(orders), stock: guarded(stock) }, strict: true });
+    super({ databases: { orders: guarded(orders), stock: guarded(stock) } });
   }
 }
 

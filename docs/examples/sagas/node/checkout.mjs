@@ -24,7 +24,7 @@ async function place(step, db) {
   await db.query("insert into placed_orders values ($1, $2)", [step.sagaKey, step.input.item]);
 }
 
-const checkout = new Triumvir({ databases: { orders, stock }, strict: true })
+const checkout = new Triumvir({ databases: { orders, stock } })
   .saga("checkout")
   .local("reserve", "stock", reserve, { undo: release })
   .call("open", openSession, { undo: voidSession })

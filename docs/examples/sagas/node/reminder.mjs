@@ -16,7 +16,7 @@ function remind(call) {
   console.log(`${call.input.text}: due at ${call.resultOf("set")}, sent at ${call.now.toISOString()}`);
 }
 
-const reminder = new Triumvir({ strict: true })
+const reminder = new Triumvir()
   .saga("reminder")
   .call("set", setTimer)
   .wait("sleep", { signals: ["move"], otherwise: null })

@@ -17,7 +17,7 @@ function send(call) {
   console.log(`${call.sagaKey} to ${call.input.to}: ${call.resultOf("count")} orders`);
 }
 
-const report = new Triumvir({ databases: { orders }, strict: true })
+const report = new Triumvir({ databases: { orders } })
   .saga("report")
   .local("count", "orders", count)
   .call("send", send);

@@ -20,7 +20,7 @@ function settle(call) {
   if (status !== "succeeded") throw new Refused(`the payment has ${status}`);
 }
 
-const payment = new Triumvir({ strict: true })
+const payment = new Triumvir()
   .saga("payment")
   .call("charge", charge, { undo: (call) => provider.cancel(call.stepKey) })
   .wait("webhook", { within: 3 * 86_400_000 })
