@@ -63,7 +63,7 @@ async def alongside(shop: Shop) -> None:
 async def finished(urls: dict[str, str]) -> None:
     """For the audit: a saga whose customer has left may still be in its backoff."""
     async with session():
-        while (await ask(urls["REPLICAS"].split(","), "GET", "sagas?limit=1"))["sagas"]:
+        while (await ask(urls["TRIUMVIR_REPLICAS"].split(","), "GET", "sagas?limit=1"))["sagas"]:
             await asyncio.sleep(0.2)
 
 

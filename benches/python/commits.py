@@ -13,8 +13,6 @@ It needs Go, the database's programs, and the packages in tests/requirements.txt
 their data in TMPDIR. It fails unless each order has changed each database once.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import resource

@@ -1,7 +1,5 @@
 """The part of commits.py that measures one client between distant hosts."""
 
-from __future__ import annotations
-
 import argparse
 from statistics import median
 

@@ -1,7 +1,5 @@
 """The database servers of commits.py, and a relay that counts the round trips to them."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections import Counter

@@ -1,7 +1,5 @@
 """What commits.py compares: the application of benches/go/commits.go, with a cluster or without."""
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from dataclasses import dataclass

@@ -5,8 +5,6 @@
 It needs psycopg and the programs of PostgreSQL. It starts one server, and three replicas that host the adapters.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 import uuid
@@ -24,7 +22,7 @@ from triumvir import Transaction, Triumvir
 DATABASES = ("orders", "stock")
 INSERT = "insert into bench values (1)"
 
-Connections = dict[str, psycopg.Connection]
+type Connections = dict[str, psycopg.Connection]
 
 
 def plain_commits(connections: Connections) -> None:
@@ -43,10 +41,10 @@ def bare_prepared(connections: Connections) -> None:
         connection.tpc_commit()
 
 
-def in_blocks(transaction: Transaction, connections: Connections, with_once: bool) -> None:
-    for name, connection in connections.items():
+def in_blocks(transaction: Transaction, with_once: bool) -> None:
+    for name in DATABASES:
         once = ("bench", str(uuid.uuid4())) if with_once and name == DATABASES[0] else None
-        with transaction.at(name, nullcontext(connection), once=once):
+        with transaction.at(name, once=once) as connection:
             connection.execute(INSERT)
 
 
@@ -73,12 +71,13 @@ def main() -> None:
             server.sql(name, "create table bench (n int)")
         replicas = Replicas(lab, "replica", args.binary, {name: server.url(name) for name in DATABASES})
         connections = {name: lab.enter_context(psycopg.connect(server.url(name))) for name in DATABASES}
-        through_triumvir = Triumvir(replicas.http).transaction(in_blocks)
+        lenders = {name: partial(nullcontext, connection) for name, connection in connections.items()}
+        through_triumvir = Triumvir(replicas.http, databases=lenders).transaction(in_blocks)
         ways: dict[str, Callable[[], None]] = {
             "two plain commits": partial(plain_commits, connections),
             "bare prepared transactions": partial(bare_prepared, connections),
-            "through Triumvir": partial(through_triumvir, connections, False),
-            "through Triumvir, with `once=` in one database": partial(through_triumvir, connections, True),
+            "through Triumvir": partial(through_triumvir, False),
+            "through Triumvir, with `once=` in one database": partial(through_triumvir, True),
         }
         row("way to commit", "median ms")
         for way, times in in_turns(list(ways), args.rounds, lambda way: median_millis(ways[way], args.seconds)).items():

@@ -1,7 +1,5 @@
 """Starts the processes of a benchmark, measures them, and ends them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -15,16 +13,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from statistics import median
-from typing import Any, TypeVar
+from typing import Any
 from urllib.request import ProxyHandler, Request, build_opener
 
 PATIENCE = 120
 HOST = "127.0.0.1"
 HTTP = build_opener(ProxyHandler({}))
 DATABASE = str(Path(__file__).resolve().parents[2] / "crates/triumvir-testkit/src/database.sh")
-
-Case = TypeVar("Case")
-Result = TypeVar("Result")
 
 
 def wait_until(what: str, condition: Callable[[], object], patience: float = PATIENCE) -> None:
@@ -227,7 +222,9 @@ def new_lab(first_port: int) -> Iterator[Lab]:
             raise
 
 
-def in_turns(cases: Sequence[Case], rounds: int, run: Callable[[Case], Result]) -> dict[Case, list[Result]]:
+def in_turns[Case, Result](
+    cases: Sequence[Case], rounds: int, run: Callable[[Case], Result]
+) -> dict[Case, list[Result]]:
     """Runs each case once in each round. Every other round has the reverse order."""
     results: dict[Case, list[Result]] = {case: [] for case in cases}
     for number in range(rounds):

@@ -4,8 +4,6 @@ Each host is a network namespace whose only way out is a TUN device. A thread ca
 So the delay also applies to the opening of a connection, and never to two processes of one host.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

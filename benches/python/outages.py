@@ -7,8 +7,6 @@ a PostgreSQL server, and three replicas with default settings. It needs the pack
 or `cargo xtask node`.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

@@ -6,8 +6,6 @@ It needs PostgreSQL with pgbench, nats-server, and the packages in tests/require
 with their data in TMPDIR. Every run fails unless each order has exactly one message in the broker.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import re

@@ -1,7 +1,5 @@
 """The processes of outbox.py beside PostgreSQL: a broker with its adapter, and three replicas."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

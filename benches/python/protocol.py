@@ -5,8 +5,6 @@
 The tables are those of the first binary. For the others, it prints the ratios to that one in the same round.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess
@@ -17,7 +15,7 @@ from typing import Any
 from lab import in_turns, row, spread
 
 # An element of `rounds` in the output of `triumvir bench`.
-Run = dict[str, Any]
+type Run = dict[str, Any]
 
 
 def bench(binary: Path, args: argparse.Namespace) -> dict[int, Run]:

@@ -6,8 +6,6 @@ Each replica looks names up in a hosts file of its own, which stands for a DNS c
 is longer than two seconds, or if a commit is lost. It needs PostgreSQL, `unshare`, and what network.py needs.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -12,8 +12,6 @@ It needs what commits.py needs, and starts all servers itself. It fails unless e
 after a kill perhaps nowhere.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

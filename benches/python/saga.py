@@ -9,8 +9,6 @@ development server: one process with an SQLite file. Each has one worker process
 clients. A client starts a saga, and waits for its end.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import functools
@@ -39,7 +37,7 @@ CLIENTS = 8
 REST = 1.0
 
 # Places orders with so many clients until this time. Returns for each client how long each of its orders took.
-Side = Callable[[int, float], list[list[float]]]
+type Side = Callable[[int, float], list[list[float]]]
 numbers = itertools.count()
 
 
@@ -95,7 +93,7 @@ def servers(binary: str, temporal: str, port: int) -> Iterator[None]:
             dev += ["--participant", f"{name}={url}"]
         lab.enter_context(running(dev, lab.home("dev") / "log"))
         os.environ.update(
-            REPLICAS=",".join(f"127.0.0.1:{port + above}" for above in (100, 101, 102)),
+            TRIUMVIR_REPLICAS=",".join(f"127.0.0.1:{port + above}" for above in (100, 101, 102)),
             TEMPORAL_ADDRESS=f"127.0.0.1:{port + 60}",
             TEMPORAL_VERSION_CHECK_DISABLED="1",
             PYTHONPATH=str(ROOT / "clients/python/client/src"),

@@ -1,7 +1,5 @@
 """The three steps of `saga.py`, and how Triumvir runs them. As a program, it is the worker."""
 
-from __future__ import annotations
-
 import functools
 import os
 import threading
@@ -33,8 +31,6 @@ COUNTS = {
 }
 
 thread = threading.local()
-triumvir = Triumvir()
-order = triumvir.saga("order")
 
 
 def connection(database: str) -> psycopg.Connection:
@@ -45,9 +41,17 @@ def connection(database: str) -> psycopg.Connection:
     return kept[database]
 
 
+def lend(database: str) -> nullcontext[psycopg.Connection]:
+    return nullcontext(connection(database))
+
+
+triumvir = Triumvir(databases={name: functools.partial(lend, name) for name in TABLES})
+order = triumvir.saga("order")
+
+
 def write(transaction: Transaction, name: str, number: int) -> None:
     for database, statement in STEPS[name].items():
-        with transaction.at(database, nullcontext(connection(database))) as opened:
+        with transaction.at(database) as opened:
             opened.execute(statement, [number])
 
 

@@ -1,7 +1,5 @@
 """The steps of `saga_shop.py` as local activities of Temporal, without its sandbox. As a program, it is the worker."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from concurrent.futures import ThreadPoolExecutor

@@ -5,8 +5,6 @@
 It needs PostgreSQL and the packages in tests/requirements.txt. It starts all servers itself, with their data in TMPDIR.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 import subprocess

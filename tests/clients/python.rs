@@ -15,8 +15,9 @@ const OUTBOX: &str = "tests/test_outbox.py";
 const CACHES: &str = "tests/test_django_caches.py";
 const CELERY_WORKER: &str = "tests/test_celery_worker.py";
 const FORMER_PRIMARY: &str = "tests/test_former_primary.py";
-const SAGAS: [&str; 5] = [
+const SAGAS: [&str; 6] = [
     "tests/test_sagas.py",
+    "tests/test_saga_clock.py",
     "tests/test_saga_control.py",
     "tests/test_saga_faults.py",
     "tests/test_saga_values.py",
@@ -39,13 +40,13 @@ async fn the_package_for_python_passes_its_tests() -> anyhow::Result<()> {
     with_postgres(pytest(&[&["tests"], &ignored[..]].concat())?).await
 }
 
-/// Proves: each step of a saga commits once, also if its worker is killed or paused, and the fake behaves like a cluster.
+/// Proves: each step of a saga commits once, also if its worker is killed or paused.
 #[tokio::test(flavor = "multi_thread")]
 async fn sagas_run_in_python() -> anyhow::Result<()> {
     with_postgres(pytest(&SAGAS)?).await
 }
 
-/// Proves: sagas branch, loop, wait and start children, with a cluster and with the fake, and the examples run.
+/// Proves: sagas branch, loop, wait and start children, and the examples run.
 #[tokio::test(flavor = "multi_thread")]
 async fn sagas_take_their_paths_in_python() -> anyhow::Result<()> {
     with_postgres(pytest(&SAGA_PATHS)?).await

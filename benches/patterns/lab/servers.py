@@ -231,7 +231,7 @@ class System:
             )
             ready = functools.partial(accepts, port)
             await self._run("replica", f"replica-{id}", self._triumvir, arguments, ready)
-        self.urls["REPLICAS"] = ",".join(f"127.0.0.1:{port}" for port in http)
+        self.urls["TRIUMVIR_REPLICAS"] = ",".join(f"127.0.0.1:{port}" for port in http)
         replicas = ",".join(f"127.0.0.1:{port}" for port in ports)
         for name, kind in adapters:
             port = free_port()

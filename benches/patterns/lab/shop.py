@@ -187,7 +187,7 @@ class Shop:
         self.stock = _pool(os.environ["STOCK_URL"])
         self.events = Events(os.environ["EVENTS_URL"])
         # The HTTP addresses of Triumvir's replicas.
-        self.replicas = os.environ.get("REPLICAS", "").split(",")
+        self.replicas = os.environ.get("TRIUMVIR_REPLICAS", "").split(",")
 
 
 def _pool(url: str) -> asyncpg.Pool:

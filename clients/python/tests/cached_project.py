@@ -19,9 +19,9 @@ from triumvir.django import atomic, client, current
 from triumvir.one_phase.table import CommitTable, statements
 from triumvir.sql.standby import Standby
 
-APP, BACKENDS, REDIS, REPLICA = sys.argv[1:]
+APP, REDIS, REPLICA = sys.argv[1:]
 SERVER = {key.upper(): value for key, value in servers.MYSQL.items() if servers.IS_MYSQL}
-ENGINE = f"{BACKENDS}.{'mysql' if servers.IS_MYSQL else 'postgresql'}"
+ENGINE = f"triumvir.django.backends.{'mysql' if servers.IS_MYSQL else 'postgresql'}"
 LONG = 90
 
 settings.configure(
@@ -161,9 +161,9 @@ def after(path, answer):
     return lost_answers.pop() if lost_answers and path.endswith("/commit") and answer[0] == 200 else answer
 
 
-with gateway(REPLICA, after, before) as (os.environ["REPLICAS"], _):
+with gateway(REPLICA, after, before) as (os.environ["TRIUMVIR_REPLICAS"], _):
     blocks()
     steps()
-    if BACKENDS.startswith("triumvir") and not servers.IS_MYSQL:
+    if not servers.IS_MYSQL:
         adopted()
     one_phase()

@@ -3,7 +3,6 @@
 import pytest
 
 from triumvir import Triumvir
-from triumvir.cluster import released
 from triumvir.one_phase import table
 
 
@@ -21,4 +20,4 @@ def test_the_package_has_the_program_the_client_and_the_fixture(triumvir_cluster
 
 
 def test_the_package_has_its_data():
-    assert released.markers().keys() == table.statements().keys() == {"postgres", "mariadb"}
+    assert table.statements().keys() == {"postgres", "mariadb"}

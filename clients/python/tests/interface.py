@@ -3,9 +3,10 @@
 import importlib
 import inspect
 import re
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
 
-MODULES = ["triumvir", "triumvir.django", "triumvir.testing", "triumvir.testing.fixtures"]
+MODULES = ["triumvir", "triumvir.django", "triumvir.flask", "triumvir.testing", "triumvir.testing.fixtures"]
 PROTOCOLS = ["__init__", "__call__", "__enter__", "__exit__", "__aenter__", "__aexit__"]
 # Without an underscore, but only for the package itself.
 INTERNAL = re.compile(
@@ -21,7 +22,7 @@ def call(function) -> Iterator[str]:
     """The ways to call it. A further parameter without a default changes the part `needs`."""
     yield "async" if inspect.iscoroutinefunction(function) else "def"
     needed, positional = [], []
-    for place, parameter in enumerate(inspect.signature(function).parameters.values()):
+    for place, parameter in enumerate(inspect.signature(function, annotation_format=Format.STRING).parameters.values()):
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             yield "*" if parameter.kind == parameter.VAR_POSITIONAL else "**"
             continue
@@ -44,7 +45,7 @@ def describe_class(name: str, kind: type) -> Iterator[tuple[str, list[str]]]:
     members = {member for base in ours for member in vars(base) if member in PROTOCOLS or member[0] != "_"}
     members = {member for member in members if not INTERNAL.search(f"{name}.{member}")}
     assigned = set(re.findall(r"self\.([a-z]\w*)(?=[^\n(]* = )", "".join(map(inspect.getsource, ours))))
-    assigned |= {field for base in ours for field in vars(base).get("__annotations__", {}) if field[0] != "_"}
+    assigned |= {field for base in ours for field in get_annotations(base, format=Format.STRING) if field[0] != "_"}
     yield name, [f"is({base.__name__})" for base in bases] + sorted(members | assigned)
     for member in sorted(members):
         if inspect.isroutine(getattr(kind, member)):

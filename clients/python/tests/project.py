@@ -3,9 +3,9 @@
 import django
 import servers
 from django.conf import settings
-from django.db import connections, models
+from django.db import models
 
-OURS, BUILT_IN = "triumvir.django.backends", "django.db.backends"
+BACKENDS = "triumvir.django.backends"
 
 
 class Router:
@@ -20,22 +20,12 @@ class Router:
 def database(name):
     if servers.IS_MYSQL:
         server = {key.upper(): value for key, value in servers.MYSQL.items()}
-        return {"ENGINE": f"{OURS}.mysql", "NAME": name, **server}
-    return {"ENGINE": f"{OURS}.postgresql", "NAME": name}
-
-
-def use(backends):
-    """Gives all databases an engine from this package."""
-    for alias, database in connections.settings.items():
-        before, _, name = database["ENGINE"].rpartition(".")
-        if before != backends:
-            connections[alias].close()
-            del connections[alias]
-            database["ENGINE"] = f"{backends}.{name}"
+        return {"ENGINE": f"{BACKENDS}.mysql", "NAME": name, **server}
+    return {"ENGINE": f"{BACKENDS}.postgresql", "NAME": name}
 
 
 settings.configure(
-    DATABASES={"default": {"ENGINE": f"{OURS}.dummy"}, "orders": database("orders"), "stock": database("stock")},
+    DATABASES={"default": {"ENGINE": f"{BACKENDS}.dummy"}, "orders": database("orders"), "stock": database("stock")},
     DATABASE_ROUTERS=[Router()],
     MIDDLEWARE=["triumvir.django.AtomicRequestsMiddleware"],
     ALLOWED_HOSTS=["testserver"],

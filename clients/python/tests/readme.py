@@ -214,7 +214,6 @@ def test_the_tutorial_ends_as_it_says(tmp_path):
             **os.environ,
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "TRIUMVIR_REPLICAS": ",".join(f"127.0.0.1:{port + above}" for above in range(3)),
-            "REPLICAS": ",".join(f"127.0.0.1:{port + 100 + above}" for above in range(3)),
             "XDG_STATE_HOME": str(tmp_path),
         }
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": printed}

@@ -6,6 +6,7 @@ By then it has prepared its work at `orders`, and has an open transaction at `st
 import asyncio
 import signal
 import sys
+from functools import partial
 
 import psycopg
 
@@ -13,14 +14,17 @@ from triumvir import AsyncTriumvir, Triumvir
 from triumvir.sagas import keeper
 
 WRITE = "insert into steps (saga, step) select %(saga)s, %(by)s from pg_advisory_xact_lock(hashtext(%(saga)s::text))"
+triumvir = Triumvir(databases={name: partial(psycopg.connect, dbname=name) for name in ("orders", "stock")})
 
 
 def write(step, saga, by, then=lambda: None):
-    for database in "orders", "stock":
-        with step.at(database, psycopg.connect(dbname=database)) as connection:
-            connection.execute(WRITE, {"saga": saga, "by": by})
-            if database == "stock":
-                then()
+    # The work of a service that joins is prepared at the end of its block.
+    step.add("orders", prepared=True)
+    with triumvir.join(step.id).at("orders") as orders:
+        orders.execute(WRITE, {"saga": saga, "by": by})
+    with triumvir.begin() as joined, joined.at("stock") as stock:
+        stock.execute(WRITE, {"saga": saga, "by": by})
+        then()
 
 
 def main(kind, style, name, timeout):
@@ -28,7 +32,11 @@ def main(kind, style, name, timeout):
         signal.raise_signal(getattr(signal, name))
 
     async def coroutine(step):
-        await asyncio.to_thread(Triumvir().transact, lambda joined: write(joined, step.saga, "victim", send))
+        def work():
+            with step.in_context():
+                write(step, step.saga, "victim", send)
+
+        await asyncio.to_thread(work)
 
     # A second thread could run the step beside a slow one, and send the signal again.
     keeper.ABANDONED_PER_SLOT = 0

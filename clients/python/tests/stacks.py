@@ -6,12 +6,12 @@ Programs are coroutines. With a driver for threads they never wait, and run in t
 import asyncio
 import functools
 import inspect
-from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from unittest import mock
 
 import asyncpg
 import MySQLdb
-import project
+import project  # noqa: F401
 import psycopg
 import psycopg2
 import psycopg2.pool
@@ -27,6 +27,8 @@ from sqlalchemy.orm import Session, sessionmaker
 
 import triumvir.django
 from triumvir import AsyncTriumvir, Triumvir, guarded
+from triumvir.borrowed import blocks
+from triumvir.borrowed.branch import Loan
 
 
 async def done(result):
@@ -51,10 +53,24 @@ async def entered(block, is_async=False):
             yield value
 
 
+def borrowed(transaction, database, connection, isolation=None, once=None, lock=()):
+    """The block that `atomic` opens on the connection below Django's, here on any connection without autocommit."""
+
+    @contextmanager
+    def lent():
+        """In a test, the end of Django's block ends the transaction."""
+        with ExitStack() as end:
+            end.push(lambda error, *_: terms.is_in_test and (connection.rollback if error else connection.commit)())
+            yield connection
+
+    terms = Loan(transaction, database, isolation, False, once, lock)
+    return blocks.block(terms, lent())
+
+
 class Stack:
     """A driver that follows PEP 249, with a pool that resets nothing."""
 
-    is_async = is_registered = False
+    is_async, is_registered = False, True
     size = 8
     """That of the pools."""
 
@@ -66,11 +82,6 @@ class Stack:
         self.loop = asyncio.new_event_loop()
         self.pools = {database: guarded(self.pool(database)) for database in servers.DATABASES}
         self.client = self.new_client()
-
-    def registered(self):
-        """The same driver, with its pools registered."""
-        self.name, self.is_registered = f"{self.name}-registered", True
-        return self
 
     def pool(self, database):
         return functools.partial(self.source, database)
@@ -98,8 +109,7 @@ class Stack:
         return await done((client or self.client).transact(work))
 
     def at(self, transaction, database, **options):
-        connection = [] if self.is_registered else [self.source(database)]
-        return entered(transaction.at(database, *connection, **options), self.is_async)
+        return entered(transaction.at(database, **options), self.is_async)
 
     def stray(self, database):
         """A connection from the registered object itself."""
@@ -162,6 +172,17 @@ class Stack:
             await self.execute(connection, "rollback")
             raise
         await self.execute(connection, "commit")
+
+
+class Borrowed(Stack):
+    """A driver as Django lends it. Django itself uses psycopg2 only where psycopg is not installed."""
+
+    is_registered = False
+
+    @asynccontextmanager
+    async def at(self, transaction, database, **options):
+        with self.source(database) as connection, borrowed(transaction, database, connection, **options):
+            yield connection
 
 
 class Psycopg2Pool(Stack):
@@ -303,17 +324,7 @@ class Alchemy(Stack):
 class Django(Stack):
     """One block covers both databases."""
 
-    def __init__(self, name, backends):
-        super().__init__(name, autocommit=True)
-        self.backends = backends
-
-    def open(self):
-        project.use(self.backends)
-        super().open()
-
-    def close(self):
-        super().close()
-        project.use(project.OURS)
+    is_registered = False
 
     async def close_connections(self):
         connections.close_all()
@@ -344,48 +355,37 @@ def psycopg2_connection(database, autocommit):
     return connection
 
 
-def both(kind, name, connect):
-    """Without and with autocommit."""
-    return [
-        kind(name, lambda database: connect(database, False)),
-        kind(f"{name}-autocommit", lambda database: connect(database, True), autocommit=True),
-    ]
+def psycopg_connection(kind, autocommit):
+    return lambda name: kind.connect(dbname=name, autocommit=autocommit)
 
 
+def mysqlclient_connection(autocommit):
+    return lambda name: MySQLdb.connect(**servers.MYSQL, db=name, autocommit=autocommit)
+
+
+def pymysql_connection(autocommit):
+    return lambda name: pymysql.connect(**servers.PYMYSQL, database=name, autocommit=autocommit)
+
+
+# REGISTERED has each library, and VARIANTS has their other modes. The connections of POOLS are those of the first two.
 if servers.IS_MYSQL:
-    DRIVERS = [
-        *both(Stack, "pymysql", lambda name, auto: pymysql.connect(**servers.PYMYSQL, database=name, autocommit=auto)),
-        *both(Stack, "mysqlclient", lambda name, auto: MySQLdb.connect(**servers.MYSQL, db=name, autocommit=auto)),
-        Alchemy("pymysql", with_session=True),
-        Alchemy("mysqldb", with_session=False),
-        Alchemy("mysqldb", with_session=True, autocommit=True),
-    ]
     REGISTERED = [
-        Stack("pymysql", lambda name: pymysql.connect(**servers.PYMYSQL, database=name)),
-        Stack("mysqlclient", lambda name: MySQLdb.connect(**servers.MYSQL, db=name, autocommit=True), autocommit=True),
+        Stack("pymysql", pymysql_connection(False)),
+        Stack("mysqlclient", mysqlclient_connection(True), autocommit=True),
         Alchemy("pymysql", with_session=True),
         Alchemy("mysqldb", with_session=False, autocommit=True),
     ]
-else:
-    DRIVERS = [
-        *both(Stack, "psycopg", lambda name, auto: psycopg.connect(dbname=name, autocommit=auto)),
-        *both(Stack, "psycopg2", psycopg2_connection),
-        *both(
-            AsyncPsycopg,
-            "psycopg-async",
-            lambda name, auto: psycopg.AsyncConnection.connect(dbname=name, autocommit=auto),
-        ),
-        Asyncpg("asyncpg", lambda name: asyncpg.connect(database=name), autocommit=True),
-        Alchemy("psycopg", with_session=True),
-        Alchemy("psycopg2", with_session=False),
-        Alchemy("psycopg2", with_session=True, autocommit=True),
-        Alchemy("asyncpg", with_session=True, is_async=True),
-        Alchemy("asyncpg", with_session=False, is_async=True, autocommit=True),
-        Alchemy("psycopg", with_session=False, is_async=True),
+    VARIANTS = [
+        Stack("pymysql-autocommit", pymysql_connection(True), autocommit=True),
+        Stack("mysqlclient-transactions", mysqlclient_connection(False)),
+        Alchemy("mysqldb", with_session=False),
+        Alchemy("mysqldb", with_session=True, autocommit=True),
     ]
+    POOLS = BORROWED = []
+else:
     REGISTERED = [
-        Stack("psycopg", lambda name: psycopg.connect(dbname=name)),
-        AsyncPsycopg("psycopg-async", lambda name: psycopg.AsyncConnection.connect(dbname=name, autocommit=True), True),
+        Stack("psycopg", psycopg_connection(psycopg, False)),
+        AsyncPsycopg("psycopg-async", psycopg_connection(psycopg.AsyncConnection, True), autocommit=True),
         Psycopg2Pool("psycopg2"),
         AsyncpgPool("asyncpg", autocommit=True),
         Alchemy("psycopg", with_session=True),
@@ -393,14 +393,23 @@ else:
         Alchemy("asyncpg", with_session=True, is_async=True),
         Alchemy("psycopg", with_session=False, is_async=True),
     ]
-REGISTERED = [stack.registered() for stack in REGISTERED]
-# The connections of these pools are those of the first two above.
-POOLS = []
-if not servers.IS_MYSQL:
+    VARIANTS = [
+        Stack("psycopg-autocommit", psycopg_connection(psycopg, True), autocommit=True),
+        AsyncPsycopg("psycopg-async-transactions", psycopg_connection(psycopg.AsyncConnection, False)),
+        Stack("psycopg2-autocommit", lambda name: psycopg2_connection(name, True), autocommit=True),
+        Asyncpg("asyncpg-function", lambda name: asyncpg.connect(database=name), autocommit=True),
+        Alchemy("psycopg2", with_session=False),
+        Alchemy("psycopg2", with_session=True, autocommit=True),
+        Alchemy("asyncpg", with_session=False, is_async=True, autocommit=True),
+    ]
     POOLS = [PsycopgPool("psycopg-pool", None, True), AsyncPsycopgPool("psycopg-pool-async", None, True)]
-    POOLS = [stack.registered() for stack in POOLS]
+    BORROWED = [
+        Borrowed("psycopg-borrowed", psycopg_connection(psycopg, False)),
+        Borrowed("psycopg2-borrowed", lambda name: psycopg2_connection(name, False)),
+    ]
+DRIVERS = [*REGISTERED, *VARIANTS]
 # Django refuses older servers than these, and so all those of `cargo xtask test --servers oldest`.
 HAS_DJANGO = servers.version() >= ((10, 11) if servers.is_mariadb() else (8, 4) if servers.IS_MYSQL else (15, 0))
 needs_django = pytest.mark.skipif(not HAS_DJANGO, reason="this server is too old for Django")
-DJANGO = [Django("django", project.OURS), Django("django-earlier", project.BUILT_IN)] * HAS_DJANGO
-ALL = [*DRIVERS, *REGISTERED, *DJANGO]
+DJANGO = [Django("django", autocommit=True)] * HAS_DJANGO
+ALL = [*DRIVERS, *BORROWED[1:], *DJANGO]

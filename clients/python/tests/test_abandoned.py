@@ -7,7 +7,7 @@ import pymysql
 import pytest
 import servers
 from sqlalchemy import NullPool, text
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
 from triumvir import AsyncTriumvir, Conflict
 
@@ -39,8 +39,7 @@ def dead_replica():
 )
 def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
     async def write():
-        passed = {"session": [AsyncSession(engine)], "connection": [engine.connect()]}.get(form, [])
-        async with client.begin() as transaction, transaction.at("orders", *passed) as orders:
+        async with client.begin() as transaction, transaction.at("orders") as orders:
             await orders.execute(text(f"insert into t values ({next(servers.numbers)})"))
 
     async def give_up(count, waiting):
@@ -49,7 +48,7 @@ def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
             await asyncio.sleep(0.01)
         for task in tasks:
             task.cancel()
-        while not is_registered and engine.pool.checkedout():
+        while has_limit and engine.pool.checkedout():
             await asyncio.sleep(0.01)
         return tasks
 
@@ -66,10 +65,10 @@ def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
         await engine.dispose()
 
-    is_registered = form == "pool without a limit"
-    pool = {"poolclass": NullPool} if is_registered else {"pool_size": 8, "max_overflow": 0}
+    has_limit = form != "pool without a limit"
+    pool = {"poolclass": NullPool} if not has_limit else {"pool_size": 8, "max_overflow": 0}
     engine = create_async_engine(f"mysql+{driver}://shop@127.0.0.1:{servers.MYSQL['port']}/orders", **pool)
-    client = AsyncTriumvir(databases={"orders": engine} if is_registered else None)
+    client = AsyncTriumvir(databases={"orders": async_sessionmaker(engine) if form == "session" else engine})
     asyncio.run(main())
     assert servers.left_prepared() == []
 
@@ -77,8 +76,9 @@ def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
 @pytest.mark.parametrize("driver", ["asyncmy", "aiomysql"])
 def test_a_bare_connection_for_asyncio_is_told_to_use_sqlalchemy(driver):
     async def main():
-        async with AsyncTriumvir().begin() as transaction:
-            async with transaction.at("orders", __import__(driver).connect(**servers.MYSQL, db="orders")):
+        client = AsyncTriumvir(databases={"orders": lambda: __import__(driver).connect(**servers.MYSQL, db="orders")})
+        async with client.begin() as transaction:
+            async with transaction.at("orders"):
                 pass
 
     with pytest.raises(TypeError, match="only below SQLAlchemy"):

@@ -80,7 +80,7 @@ class Program:
     async def step(self, connection, database):
         if self.chance(0.25):
             mistake = self.random.choice(MISTAKES)
-            if mistake == "rollback()" and self.stack.is_registered and getattr(self.stack, "with_session", False):
+            if mistake == "rollback()" and getattr(self.stack, "with_session", False):
                 # That is no mistake there.
                 return
             self.log.append(mistake)
@@ -194,7 +194,7 @@ class Cancelled:
                 resume, value = self.coroutine.throw, error
 
 
-ASYNC = [stack for stack in stacks.ALL if stack.is_async and (not stack.is_registered or "asyncpg" in stack.name)]
+ASYNC = [stack for stack in stacks.ALL if stack.is_async]
 if ASYNC:
 
     @pytest.mark.parametrize("stack", ASYNC, ids=lambda stack: stack.name, indirect=True)

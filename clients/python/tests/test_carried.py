@@ -23,7 +23,7 @@ pytestmark = [
     pytest.mark.skipif(not servers.can_carry(), reason="votes are carried only in MariaDB"),
     pytest.mark.usefixtures("offers"),
 ]
-ASYNC = [stacks.Alchemy(name, with_session=True, is_async=True).registered() for name in ("aiomysql", "asyncmy")]
+ASYNC = [stacks.Alchemy(name, with_session=True, is_async=True) for name in ("aiomysql", "asyncmy")]
 STACKS = [*stacks.REGISTERED, *ASYNC]
 STEPS = {"vote": b"IS_USED_LOCK", "commit": b"XA COMMIT"}
 SESSION = "connection_id(), @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_warnings, @@autocommit"
@@ -165,12 +165,12 @@ def test_a_block_without_a_statement_is_carried(triumvir_cluster, stack):
 
 @one
 def test_votes_that_are_not_carried_have_a_reason(triumvir_cluster, stack):
-    async def with_own_connection(transaction):
-        with transaction.at("orders", stack.source("orders")):
+    async def with_django(transaction):
+        with stack.connect("orders") as orders, stacks.borrowed(transaction, "orders", orders):
             return transaction
 
     takes(triumvir_cluster, stack, "has a part", then=lambda it: it.add("keys", operations=[{"get": {"key": "1"}}]))
-    assert "from the application" in way_of(triumvir_cluster, stack.run(stack.transact(with_own_connection)))
+    assert "from Django" in way_of(triumvir_cluster, stack.run(stack.transact(with_django)))
 
 
 @having(STACKS[:1] + ASYNC)

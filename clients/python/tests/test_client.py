@@ -11,6 +11,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -19,13 +20,15 @@ import pytest
 import servers
 from conftest import kill_leader, leader, run
 from gateway import gateway, post
+from stacks import borrowed
 
 from triumvir import Conflict, NotPrepared, Refused, Triumvir, Unavailable, Unknown
 from triumvir.cluster import sending
 from triumvir.testing import LocalCluster
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
-triumvir = Triumvir()
+DATABASES = {name: partial(psycopg.connect, dbname=name) for name in servers.DATABASES}
+triumvir = Triumvir(databases=DATABASES)
 
 
 class OutOfStock(Exception):
@@ -34,9 +37,9 @@ class OutOfStock(Exception):
 
 @triumvir.transaction
 def place_order(transaction, number, item="book"):
-    with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+    with transaction.at("orders") as orders:
         orders.execute("insert into placed_orders values (%s, %s)", [number, item])
-    with transaction.at("stock", psycopg.connect(dbname="stock")) as stock:
+    with transaction.at("stock") as stock:
         taken = stock.execute("update items set in_stock = in_stock - 1 where name = %s and in_stock > 0", [item])
         if taken.rowcount == 0:
             raise OutOfStock(item)
@@ -56,16 +59,18 @@ def test_what_one_database_refuses_is_in_none(shop):
 
 
 def test_psycopg2_and_connections_with_autocommit(shop):
+    orders, stock = partial(psycopg2.connect, dbname="orders"), partial(DATABASES["stock"], autocommit=True)
+    triumvir = Triumvir(databases={"orders": orders, "stock": stock})
     with triumvir.begin() as transaction:
-        with transaction.at("orders", closing(psycopg2.connect(dbname="orders"))) as connection:
+        with transaction.at("orders") as connection:
             connection.cursor().execute("insert into placed_orders values (1, 'book')")
-        with transaction.at("stock", psycopg.connect(dbname="stock", autocommit=True)) as connection:
+        with transaction.at("stock") as connection:
             connection.execute("update items set in_stock = 5")
         assert (shop.orders(), shop.books()) == ([], 10)
     assert (shop.orders(), shop.books()) == ([1], 5)
 
     with pytest.raises(OutOfStock), triumvir.begin() as transaction:
-        with transaction.at("stock", psycopg.connect(dbname="stock", autocommit=True)) as connection:
+        with transaction.at("stock") as connection:
             connection.execute("update items set in_stock = 4")
             raise OutOfStock
     assert shop.books() == 5
@@ -75,7 +80,7 @@ def test_an_aborted_transaction_is_done_again(shop, triumvir_cluster, caplog):
     ids = []
 
     def work(transaction):
-        with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+        with transaction.at("orders") as orders:
             orders.execute("insert into placed_orders values (1, 'book')")
         ids.append(transaction.id)
         if len(ids) == 1:
@@ -101,12 +106,13 @@ def test_a_lock_is_waited_for_and_the_work_done_again(shop):
     both_have_one = threading.Barrier(2, timeout=120)
 
     def work(transaction, first, second, waits):
-        with transaction.at(first, psycopg.connect(dbname=first)) as connection:
+        with transaction.at(first) as connection:
             connection.execute("lock table " + {"orders": "placed_orders", "stock": "items"}[first])
         if waits:
             waits.pop()
             both_have_one.wait()
-        with transaction.at(second, psycopg.connect(dbname=second, options="-c lock_timeout=200ms")) as connection:
+        with transaction.at(second) as connection:
+            connection.execute("set local lock_timeout = '200ms'")
             connection.execute("lock table " + {"orders": "placed_orders", "stock": "items"}[second])
 
     names = ["orders", "stock"]
@@ -139,7 +145,7 @@ def test_orders_survive_the_death_of_the_leader(shop, triumvir_cluster):
 def test_other_participants_do_their_part(shop):
     with triumvir.begin() as transaction:
         transaction.add("keys", operations=[{"put": {"key": "1", "value": "book"}}])
-        with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+        with transaction.at("orders") as orders:
             orders.execute("insert into placed_orders values (1, 'book')")
     with triumvir.begin() as transaction:
         transaction.add("keys", operations=[{"get": {"key": "1"}}])
@@ -150,7 +156,7 @@ def test_other_participants_do_their_part(shop):
 
 def test_another_service_can_do_a_part(shop):
     def take(txn):
-        with triumvir.join(txn).at("stock", psycopg.connect(dbname="stock")) as stock:
+        with triumvir.join(txn).at("stock") as stock:
             stock.execute("update items set in_stock = 5")
 
     with pytest.raises(OutOfStock), triumvir.begin() as transaction:
@@ -166,23 +172,23 @@ def test_another_service_can_do_a_part(shop):
 
 def test_mistakes_are_refused_before_anything_is_locked(shop):
     def order(*participants):
-        with triumvir.begin() as transaction:
+        with Triumvir(databases=dict.fromkeys(participants, DATABASES["orders"])).begin() as transaction:
             for name in participants:
-                with transaction.at(name, psycopg.connect(dbname="orders")) as orders:
+                with transaction.at(name) as orders:
                     orders.execute("insert into placed_orders values (1, 'book')")
 
     with pytest.raises(Refused, match="ordrs"):
         order("ordrs")
     with pytest.raises(Refused, match=r"keys \(kv\)"):
         order("keys")
-    with pytest.raises(ValueError, match="one block"):
-        order("orders", "orders")
+    with pytest.raises(TypeError, match=r"takes no connection.*databases="), triumvir.begin() as transaction:
+        transaction.at("orders", nullcontext())
     assert shop.orders() == []
 
 
 def test_a_statement_that_failed_is_not_forgotten(shop):
     with pytest.raises(NotPrepared), triumvir.begin() as transaction:
-        with transaction.at("orders", psycopg.connect(dbname="orders")) as orders:
+        with transaction.at("orders") as orders:
             orders.execute("insert into placed_orders values (1, 'book')")
             with pytest.raises(psycopg.Error):
                 orders.execute("select 1 / 0")
@@ -201,14 +207,6 @@ def test_a_process_that_forks_gets_its_own_connections(shop):
     assert shop.orders() == [1, 2, 3]
 
 
-def test_variables_of_the_application_are_not_taken(triumvir_cluster, monkeypatch):
-    monkeypatch.setenv("CREDENTIALS", '{"key": "made-up-secret"}')
-    monkeypatch.setenv("TRIUMVIR_REPLICAS", ",".join(triumvir_cluster.replicas))
-    for own in ("3", "web:two"):
-        monkeypatch.setenv("REPLICAS", own)
-        Triumvir().transact(lambda transaction: None)
-
-
 def test_another_spelling_of_the_addresses_joins_and_another_cluster_does_not(shop, triumvir_cluster):
     spelt = Triumvir([one.replace("127.0.0.1", "localhost") for one in triumvir_cluster.replicas])
     with LocalCluster({"keys": "kv"}) as other, triumvir.begin() as transaction:
@@ -222,11 +220,11 @@ def test_another_spelling_of_the_addresses_joins_and_another_cluster_does_not(sh
 
 
 def test_clusters_without_ids_are_told_apart_by_their_resolved_addresses(triumvir_cluster, caplog):
-    def older(path, answer):
+    def without_id(path, answer):
         return answer[0], {key: value for key, value in answer[1].items() if key != "cluster"}
 
     replica = triumvir_cluster.replicas[0]
-    with gateway(replica, older) as (one, _), gateway(replica, older) as (other, _):
+    with gateway(replica, without_id) as (one, _), gateway(replica, without_id) as (other, _):
         with Triumvir([one]).begin() as transaction:
             spelt = Triumvir([one.replace("127.0.0.1", "localhost")])
             assert spelt.transact(lambda inner: inner.id) == transaction.id
@@ -270,7 +268,6 @@ def test_the_log_says_what_is_repeated(shop, triumvir_cluster, caplog, nobody):
 
 
 def test_the_variable_of_the_command_line_works_with_both_kinds_of_ports(triumvir_cluster, monkeypatch, caplog):
-    monkeypatch.delenv("REPLICAS")
     for below in (0, 100):
         ports = (int(replica.rpartition(":")[2]) - below for replica in triumvir_cluster.replicas)
         monkeypatch.setenv("TRIUMVIR_REPLICAS", ",".join(f"127.0.0.1:{port}" for port in ports))
@@ -292,22 +289,22 @@ def test_hooks_run_once_after_the_commit(shop, nobody):
             raise OutOfStock
 
     with pytest.raises(Unavailable) as raised:
-        Triumvir(retry_on=[Exception]).transact(work)
+        Triumvir(databases=DATABASES, retry_on=[Exception]).transact(work)
     assert (len(calls), sent, raised.value.triumvir_outcome) == (2, [[1], "later"], "committed")
 
 
 def test_the_level_of_a_connection_with_autocommit_counts(shop):
     connection = psycopg.connect(dbname="orders", autocommit=True)
     connection.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
-    with triumvir.begin() as transaction, transaction.at("orders", connection):
-        assert connection.execute("show transaction_isolation").fetchone() == ("serializable",)
+    with Triumvir(databases={"orders": lambda: connection}).begin() as transaction, transaction.at("orders") as orders:
+        assert orders.execute("show transaction_isolation").fetchone() == ("serializable",)
 
 
 def test_a_connection_that_is_read_only_keeps_its_own_error(shop):
     connection = psycopg.connect(dbname="orders")
     connection.read_only = True
     with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), triumvir.begin() as transaction:
-        with transaction.at("orders", connection):
+        with closing(connection), borrowed(transaction, "orders", connection):
             connection.execute("insert into placed_orders values (1, 'book')")
 
 
@@ -315,7 +312,7 @@ def test_the_block_around_a_read_only_one_is_not_blamed(shop):
     with psycopg.connect(dbname="stock") as stock, psycopg.connect(dbname="orders") as orders:
         orders.read_only = True
         with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), triumvir.begin() as transaction:
-            with transaction.at("stock", stock), transaction.at("orders", orders):
+            with borrowed(transaction, "stock", stock), borrowed(transaction, "orders", orders):
                 orders.execute("insert into placed_orders values (1, 'book')")
 
 
@@ -325,7 +322,8 @@ def test_a_session_keeps_the_source_of_its_read_only_setting(shop, has_own):
     with psycopg.connect(dbname="orders", autocommit=True, options=f"-c {name}=on" * has_own) as connection:
         if has_own:
             connection.execute(f"set {name} = off")
-        with triumvir.begin() as transaction, transaction.at("orders", nullcontext(connection)):
+        connection.autocommit = False
+        with triumvir.begin() as transaction, borrowed(transaction, "orders", connection):
             connection.execute("insert into placed_orders values (1, 'book')")
         found = connection.execute("select setting, source from pg_settings where name = %s", [name]).fetchone()
     assert found == ("off", "session" if has_own else "default")
@@ -333,11 +331,11 @@ def test_a_session_keeps_the_source_of_its_read_only_setting(shop, has_own):
 
 def test_a_local_cluster_leaves_nothing_prepared():
     with LocalCluster({"left": servers.url("postgres")}) as cluster:
-        client = Triumvir(cluster.replicas)
+        client = Triumvir(cluster.replicas, databases={"left": partial(psycopg.connect, dbname="postgres")})
         # After this, the adapter has checked the database.
         client.transact(lambda transaction: transaction.add("left", sql=[{"text": "select 1"}]))
         txn = client.transact(lambda transaction: transaction.id)
-        with client.join(txn).at("left", psycopg.connect(dbname="postgres")):
+        with client.join(txn).at("left"):
             pass
         assert servers.prepared() == [f"triumvir/left/{txn}"]
     assert servers.prepared() == []

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from copy import copy
 from decimal import Decimal
+from functools import partial
 
 import pytest
 import servers
@@ -23,7 +24,7 @@ from django.core.handlers.base import BaseHandler
 from django.db.backends.base.base import BaseDatabaseWrapper
 from gateway import gateway, post
 from servers import IS_MYSQL, numbers
-from stacks import done, entered
+from stacks import done
 
 from triumvir import AsyncTriumvir, Conflict, NotPrepared, Refused, Triumvir, Unavailable, sql
 from triumvir.borrowed.branch import Loan
@@ -34,8 +35,8 @@ def having(chosen):
 
 
 def sample(chosen):
-    """Of these, one with passed connections, and one that is registered, with asyncio if the server has such a one."""
-    usual = (stacks.DRIVERS[0], stacks.REGISTERED[1])
+    """Of these, two libraries, of which one has asyncio if the server has such a one."""
+    usual = stacks.REGISTERED[:2]
     return [stack for stack in chosen if stack in usual or "TRIUMVIR_PROGRAMS" in os.environ]
 
 
@@ -44,13 +45,10 @@ few = having(sample(stacks.ALL))
 # Django has its own code for nested calls, and for the end of a transaction.
 few_and_django = having([one for one in stacks.ALL if one in sample(stacks.ALL) or isinstance(one, stacks.Django)])
 # Django has no blocks for single databases. test_django.py has its forms.
-with_blocks = having([*stacks.DRIVERS, *stacks.REGISTERED])
-few_with_blocks = having(sample([*stacks.DRIVERS, *stacks.REGISTERED]))
-with_own_connections = having(stacks.DRIVERS)
+with_blocks = having(stacks.DRIVERS)
+few_with_blocks = having(sample(stacks.DRIVERS))
 registered = having(stacks.REGISTERED)
 ALCHEMY = [stack for stack in stacks.DRIVERS if isinstance(stack, stacks.Alchemy)]
-# Those whose connection can have an open transaction before a block.
-OPENING = [stack for stack in stacks.DRIVERS if not stack.autocommit or stack.name == "asyncpg"]
 SESSIONS = [stack for stack in ALCHEMY if stack.with_session]
 
 
@@ -127,7 +125,7 @@ def test_02_a_rollback_in_the_block(stack, form, then):
             await stack.call(orders, "commit")
 
     order = Order(stack, get_or_create)
-    if is_session(stack) and stack.is_registered and form == "method":
+    if is_session(stack) and form == "method":
         order.place()
         assert order.rows() == {"orders": {order.second} if "write" in then else set(), "stock": {order.number}}
         return
@@ -148,57 +146,41 @@ def test_02_a_rollback_before_an_error_of_the_application_keeps_that_error(stack
     assert order.is_nowhere()
 
 
-@having(OPENING)
-@pytest.mark.parametrize("form", ["method", "text"])
-def test_02_a_connection_that_has_read_before_the_block(stack, form):
-    async def program(transaction):
-        async with stack.alone("orders") as orders:
-            await stack.begin(orders)
-            async with entered(transaction.at("orders", nullcontext(orders)), stack.is_async):
-                await stack.write(orders, order.number)
-                await send(orders, "rollback")
-                await stack.write(orders, order.second)
-                await send(orders, "commit")
+if not IS_MYSQL:  # Only there does a block adopt the open transaction of Django.
 
-    order, send = Order(stack), stack.call if form == "method" else stack.execute
-    with pytest.raises(NotPrepared, match="open transaction" if IS_MYSQL else "rollback"):
-        order.place(program)
-    assert order.is_nowhere()
-
-
-if not IS_MYSQL:  # These servers refuse a connection with an open transaction.
-
-    @having(OPENING)
-    @pytest.mark.parametrize("before", ["read", "write", "write in each attempt"])
-    def test_16_a_retry_does_not_drop_the_changes_from_before_it(stack, before):
-        async def program(transaction, orders):
-            if before == "write in each attempt":
-                await stack.begin(orders)
-                await stack.write(orders, order.second)
-            async with entered(transaction.at("orders", nullcontext(orders)), stack.is_async):
-                await stack.write(orders, order.number)
-                attempts.append(transaction.id)
-                if len(attempts) == 1:
-                    raise Conflict("the first attempt fails")
-            await order.take(transaction)
-
-        async def request():
+    @having(stacks.BORROWED)
+    @pytest.mark.parametrize("form", ["method", "text"])
+    def test_02_a_connection_that_has_read_before_the_block(stack, form):
+        async def program(transaction):
             async with stack.alone("orders") as orders:
-                if before != "write in each attempt":
-                    await stack.begin(orders)
-                if before == "write":
+                await stack.begin(orders)
+                with stacks.borrowed(transaction, "orders", orders):
+                    await stack.write(orders, order.number)
+                    await send(orders, "rollback")
                     await stack.write(orders, order.second)
-                await stack.transact(lambda transaction: program(transaction, orders))
+                    await send(orders, "commit")
 
-        order, attempts = Order(stack), []
-        with pytest.raises(NotPrepared, match=r"orders: .* before the block") if before == "write" else nullcontext():
-            stack.run(request())
-        placed = {"read": {order.number}, "write": set()}.get(before, {order.number, order.second})
-        assert (len(attempts), order.rows()) == (2, {"orders": placed, "stock": placed - {order.second}})
+        order, send = Order(stack), stack.call if form == "method" else stack.execute
+        with pytest.raises(NotPrepared, match="rollback"):
+            order.place(program)
+        assert order.is_nowhere()
+
+    @having(stacks.BORROWED)
+    def test_03_a_connection_is_in_one_block_at_a_time(stack):
+        async def program(transaction):
+            async with stack.at(transaction, "orders") as orders:
+                await stack.write(orders, order.number)
+                with stacks.borrowed(transaction, "stock", orders):
+                    pass
+
+        order = Order(stack)
+        with pytest.raises(NotPrepared, match="same connection"):
+            order.place(program)
+        assert order.is_nowhere()
 
 
 @having(ALCHEMY)
-def test_03_a_connection_that_is_back_in_its_pool_is_not_touched(stack):
+def test_03_a_connection_that_is_closed_in_its_block_serves_nobody_else(stack):
     other = next(numbers)
 
     async def program(transaction):
@@ -207,31 +189,18 @@ def test_03_a_connection_that_is_back_in_its_pool_is_not_touched(stack):
                 async with stack.at(transaction, "orders") as orders:
                     await stack.write(orders, order.number)
                     await stack.call(orders, "close")
-                    # It has the only other connection of the pool.
-                    async with stack.alone("orders") as taker:
-                        await stack.write(taker, other)
-                        await stack.call(taker, "commit")
-            await stack.execute(bystander, "select 1")
+            with stack.client.independent():
+                # It would get the block's connection if that were back in the pool.
+                async with stack.alone("orders") as taker:
+                    await stack.write(taker, other)
+                    await stack.call(taker, "commit")
+                await stack.execute(bystander, "select 1")
 
     order = Order(stack)
     with pytest.raises(NotPrepared):
         order.place(program)
     assert order.is_nowhere()
     assert servers.rows(other, other)["orders"] == {other}
-
-
-@with_own_connections
-def test_03_a_connection_is_in_one_block_at_a_time(stack):
-    async def program(transaction):
-        async with stack.at(transaction, "orders") as orders:
-            await stack.write(orders, order.number)
-            async with entered(transaction.at("stock", nullcontext(orders)), stack.is_async):
-                pass
-
-    order = Order(stack)
-    with pytest.raises(NotPrepared, match="same connection"):
-        order.place(program)
-    assert order.is_nowhere()
 
 
 @every
@@ -267,7 +236,7 @@ def test_05_a_session_that_reaches_two_databases(stack):
         engine = stack.engines["stock"]
         bind = {"bind": getattr(engine, "sync_engine", engine)}
         for _ in range(2):
-            with pytest.raises(NotPrepared, match="second database"):
+            with pytest.raises(NotPrepared, match="would commit outside"):
                 await done(
                     session.execute(
                         stacks.sqlalchemy.text(f"insert into t values ({order.second})"), None, bind_arguments=bind
@@ -275,7 +244,7 @@ def test_05_a_session_that_reaches_two_databases(stack):
                 )
 
     order = Order(stack, elsewhere)
-    with pytest.raises(NotPrepared, match="second database"):
+    with pytest.raises(NotPrepared, match="would commit outside"):
         order.place()
     assert order.is_nowhere()
 
@@ -316,10 +285,8 @@ def test_07_the_first_statement_sets_the_level(stack):
     order = Order(stack)
     if IS_MYSQL:
         servers.query("orders", f"insert into t values ({order.number})")
-    is_unseen = stack in stacks.DRIVERS and (IS_MYSQL or "asyncpg" in stack.name)
-    with pytest.raises(NotPrepared, match="option `isolation`") if is_unseen else nullcontext():
-        order.place(program)
-    assert (order.second in order.rows()["orders"]) != is_unseen
+    order.place(program)
+    assert order.second in order.rows()["orders"]
 
 
 @having([*sample(stacks.ALL), *stacks.DJANGO])
@@ -366,10 +333,9 @@ def test_a_cursor_of_django_outlasts_a_block(stack):
         assert cursor.fetchone() == (1,)
         order.place()
         assert cursor.fetchone() == (2,)
-        if stack.name == "django" or not IS_MYSQL:
-            with stacks.triumvir.django.atomic("orders"):
-                cursor.execute(f"insert into t values ({order.second})")
-            assert order.second in order.rows()["orders"]
+        with stacks.triumvir.django.atomic("orders"):
+            cursor.execute(f"insert into t values ({order.second})")
+        assert order.second in order.rows()["orders"]
 
 
 @having(stacks.DJANGO)
@@ -404,19 +370,6 @@ def test_08_a_nested_call_joins(stack):
     order.place(program)
     assert len(attempts) == 2
     assert order.is_placed()
-
-
-@having(sample(stacks.DRIVERS))
-def test_08_a_second_visit_is_refused_at_once(stack):
-    async def program(transaction):
-        await order(transaction)
-        await stack.transact(order.take)
-
-    order = Order(stack)
-    with pytest.raises(ValueError, match="one block"):
-        order.place(program)
-    assert order.calls == 1
-    assert order.is_nowhere()
 
 
 @few_with_blocks
@@ -456,7 +409,7 @@ def test_09_the_error_of_a_statement_is_caught(stack, savepoint):
             async with stack.savepoint(orders) if savepoint else nullcontext():
                 await stack.write(orders, order.number)
 
-    # In MariaDB and MySQL, each statement on the application's own connection has a savepoint of its own.
+    # In MariaDB and MySQL, each statement on a connection of Django has a savepoint of its own.
     order, goes_on = Order(stack, duplicate), savepoint or (IS_MYSQL and not stack.is_registered)
     with nullcontext() if goes_on else pytest.raises(NotPrepared, match="has failed"):
         order.place()
@@ -571,7 +524,7 @@ def test_13_ids_and_names_are_checked(stack):
         with pytest.raises(Refused, match="not the id"):
             stack.run(done(stack.client.abort(text)))
     with pytest.raises(ValueError, match="not the name"):
-        order.place(lambda transaction: done(transaction.at("a'b", nullcontext())))
+        order.place(lambda transaction: done(transaction.at("a'b")))
     order.place(program)
     assert order.is_placed()
 
@@ -594,12 +547,15 @@ def test_15_threads_loops_and_forks_share_a_client(stack):
         own = order.stack
         own.open()
         try:
-            order.place(client=stack.client if stack in stacks.DRIVERS else None)
+            order.place(client=shared)
         finally:
             own.run(own.close_connections())
             own.loop.close()
 
     orders = [Order(copy(stack)) for _ in range(7)]
+    shared = stack.connect and stack.new_client(
+        databases={name: partial(stack.connect, name) for name in servers.DATABASES}
+    )
     with ThreadPoolExecutor(3) as threads:
         list(threads.map(place, orders[:5]))
     child = os.fork()
@@ -713,7 +669,7 @@ def test_17_a_participant_is_away(triumvir_cluster):
                     order.place(with_key(order), stack.new_client(patience=0.1))
                 assert (order.calls, order.is_nowhere()) == (1, True)
                 stack.close()
-            placed = threads.submit(waiting.place, with_key(waiting), Triumvir(patience=600))
+            placed = threads.submit(waiting.place, with_key(waiting), waiting.stack.new_client(patience=600))
             assert servers.until(lambda: waiting.calls)
             assert not placed.done()
         placed.result()
@@ -804,7 +760,7 @@ def test_the_fake_is_as_strict(stack, triumvir_fake, mistake):
             await stack.call(orders, mistake)
 
     order, is_right = Order(stack, careless), not mistake or (mistake == "commit" and is_session(stack))
-    if mistake == "rollback" and is_session(stack) and stack.is_registered:
+    if mistake == "rollback" and is_session(stack):
         return
     triumvir_fake.fail("commit", Conflict("a lock"))
     with nullcontext() if is_right else pytest.raises(OutOfStock if mistake == "raise" else NotPrepared):
@@ -840,7 +796,7 @@ def test_09_a_savepoint_does_not_keep_the_message_of_its_block(stack):
         Order(stack).place(program)
 
 
-@having([stack for stack in stacks.DRIVERS if stack not in ALCHEMY])
+@having([stack for stack in stacks.DRIVERS if type(stack) in (stacks.Stack, stacks.AsyncPsycopg, stacks.Asyncpg)])
 def test_04_the_session_keeps_its_settings(stack):
     async def zone(change=None):
         async with stack.alone("orders") as orders:
@@ -857,7 +813,7 @@ def test_04_the_session_keeps_its_settings(stack):
 
 
 @having(stacks.DJANGO)
-def test_only_the_earlier_form_changes_members_of_django_or_its_driver(stack, monkeypatch):
+def test_a_block_changes_no_member_of_django_or_its_driver(stack, monkeypatch):
     def members():
         """Those of Django's classes, and the methods and hooks of the connections."""
         modules = [module for name, module in [*sys.modules.items()] if name.startswith("django.")]
@@ -893,5 +849,5 @@ def test_only_the_earlier_form_changes_members_of_django_or_its_driver(stack, mo
     before = members()
     order.place()
     assert sent == [True]
-    assert changed == set() if stack.name == "django" else {"savepoint", "close", "on_commit"} <= changed
+    assert changed == set()
     assert BaseHandler.make_view_atomic.__module__ == BaseHandler.__module__

@@ -1,38 +1,38 @@
-"""`triumvir.django.atomic` in a project with two databases, with our engines and with the built-in ones."""
+"""`triumvir.django.atomic` in a project with two databases."""
 
 import asyncio
 import threading
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 
-import project
 import pytest
 import servers
 from asgiref.sync import sync_to_async
+from django.apps import AppConfig
+from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.core.handlers.base import BaseHandler
 from django.db import DatabaseError, IntegrityError, OperationalError, connections
 from django.db import transaction as plain
 from django.db.models import F, signals
+from django.db.utils import load_backend
 from django.http import HttpResponse
 from django.template.response import SimpleTemplateResponse
 from django.test import AsyncClient, Client, TestCase, TransactionTestCase, override_settings
 from django.urls import path
 from project import Item, Order
 
-from triumvir import AlreadyDone, Conflict, NotPrepared, Triumvir
+from triumvir import AlreadyDone, AsyncTriumvir, Conflict, NotPrepared, Triumvir
 from triumvir.django import atomic, client, current, non_atomic_requests
 from triumvir.testing import Fake
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 
 
-@pytest.fixture(autouse=True, params=[project.OURS, project.BUILT_IN], ids=["engines", "earlier"])
-def backends(request):
-    project.use(request.param)
-    yield request.param
+@pytest.fixture(autouse=True)
+def fresh_connections():
+    yield
     connections.close_all()
-    project.use(project.OURS)
 
 
 def order(number):
@@ -299,14 +299,9 @@ urlpatterns = [
 
 
 @pytest.fixture
-def atomic_requests(backends, monkeypatch):
+def atomic_requests(monkeypatch):
     for alias in ("orders", "stock"):
         monkeypatch.setitem(connections.settings[alias], "ATOMIC_REQUESTS", True)
-    # The app replaces it for good.
-    monkeypatch.setattr(BaseHandler, "make_view_atomic", BaseHandler.make_view_atomic)
-    earlier = {"INSTALLED_APPS": ["triumvir.django.AtomicRequests"], "MIDDLEWARE": []}
-    with override_settings(**earlier if backends == project.BUILT_IN else {}):
-        yield
 
 
 @pytest.mark.parametrize("server", ["wsgi", "asgi"])
@@ -365,14 +360,56 @@ def test_a_request_in_a_test_case(shop, atomic_requests):
     assert shop.orders() == []
 
 
-def test_the_middleware_checks_its_place(monkeypatch):
-    monkeypatch.setattr(BaseHandler, "make_view_atomic", BaseHandler.make_view_atomic)
+def test_the_middleware_checks_its_place():
     wrong = ["triumvir.django.AtomicRequestsMiddleware", "django.middleware.common.CommonMiddleware"]
     with override_settings(MIDDLEWARE=wrong), pytest.raises(ImproperlyConfigured, match="last"):
         Client().get("/own")
-    with override_settings(INSTALLED_APPS=["triumvir.django.AtomicRequests"]):
-        with pytest.raises(ImproperlyConfigured, match="remove"):
-            Client().get("/own")
+    with pytest.raises(ImproperlyConfigured, match="AtomicRequestsMiddleware"):
+        AppConfig.create("triumvir.django.AtomicRequests").ready()
+
+
+@pytest.mark.parametrize("alias", ["default", "stock"])
+def test_a_database_without_the_mixin_is_refused(shop, alias):
+    def refusals():
+        return [one.msg for one in checks.run_checks() if one.id == "triumvir.E001"]
+
+    assert refusals() == []
+    own = connections[alias]
+    connections[alias] = load_backend(
+        own.settings_dict["ENGINE"].replace("triumvir.django", "django.db")
+    ).DatabaseWrapper(own.settings_dict, alias)
+    try:
+        assert refusals() == [f"The database {alias!r} needs an engine with triumvir.django.BackendMixin."]
+        with pytest.raises(ImproperlyConfigured, match=f"{alias}.*BackendMixin"), atomic():
+            order(1)
+        with override_settings(INSTALLED_APPS=["triumvir.django.outbox"]):
+            assert refusals() == []
+    finally:
+        connections[alias] = own
+    assert shop.orders() == []
+
+
+def test_an_async_step_writes_through_sync_to_async(shop):
+    async def main():
+        saga = await sagas.start(1)
+        async with sagas.working(1):
+            assert await saga.wait(90) == "done"
+        await sync_to_async(connections.close_all)()
+
+    sagas = AsyncTriumvir().saga(uuid.uuid4().hex)
+
+    @sagas.step(timeout=90)
+    async def place(step):
+        await sync_to_async(atomic(order))(1)
+
+    asyncio.run(main())
+    assert (shop.orders(), shop.books()) == ([1], 9)
+
+
+def test_a_test_case_without_a_server_takes_the_start_of_a_saga(shop):
+    with block_of_a_test_case(), atomic():
+        assert client().saga("order").start(1).name == "order/1"
+        client().saga("order").handle(2).signal("paid")
 
 
 @contextmanager
@@ -515,7 +552,7 @@ def test_an_error_that_is_caught_in_a_nested_block_rolls_back_only_that(shop, fa
     assert (shop.orders(), shop.books()) == ([1, 3], 8)
 
 
-def test_a_block_in_a_signal_handler_works_or_says_where_it_belongs(shop, backends):
+def test_a_block_in_a_signal_handler_works(shop):
     @atomic
     def put_back(**_):
         Item.objects.update(in_stock=F("in_stock") + 1)
@@ -523,11 +560,7 @@ def test_a_block_in_a_signal_handler_works_or_says_where_it_belongs(shop, backen
     order(1)
     signals.post_delete.connect(put_back, Order)
     try:
-        if backends == project.BUILT_IN:
-            with pytest.raises(RuntimeError, match=r"engine.*signal handler"):
-                Order.objects.get().delete()
-        with atomic() if backends == project.BUILT_IN else nullcontext():
-            Order.objects.get().delete()
+        Order.objects.get().delete()
     finally:
         signals.post_delete.disconnect(put_back, Order)
     assert (shop.orders(), shop.books()) == ([], 10)
@@ -596,7 +629,7 @@ def test_a_retry_gets_its_arguments_as_they_were(shop, triumvir_fake):
 
 
 @pytest.mark.parametrize("fails", ["in the save", "after it"])
-def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails, backends, caplog):
+def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails):
     def lose(execute, *args):
         fails == "in the save" and lose_first(calls)
         return execute(*args)
@@ -609,25 +642,25 @@ def test_a_retry_cannot_change_another_instance_twice(shop, triumvir_fake, fails
         lose_first(calls)
 
     item, calls = Item.objects.get(), []
-    if backends == project.OURS:
-        with pytest.raises(NotPrepared, match="`in_stock` may have been changed twice"):
-            change(lambda before: before - 1)
-        assert shop.books() == 10
-    else:
-        change(lambda before: 20 + len(calls))
-        assert shop.books() > 20 and "`in_stock` may have been changed twice" in caplog.text
+    with pytest.raises(NotPrepared, match="`in_stock` may have been changed twice"):
+        change(lambda before: before - 1)
+    assert shop.books() == 10
     calls.clear()
     change(lambda before: 5)
     assert shop.books() == 5
 
 
 def after_one_attempt(function, kind="step"):
-    with Fake() as fake:
-        sagas = client().saga("order")
-        getattr(sagas, kind)(function)
-        saga = sagas.start(1)
-        fake.work(sagas)
-        return saga.describe()
+    """It runs in this thread, which has the test's connections."""
+    sagas = client().saga(uuid.uuid4().hex)
+    getattr(sagas, kind)(function, timeout=90, pause=90)
+    saga = sagas.start(1)
+
+    def has_run():
+        sagas._work_off()
+        return (found := saga.describe()) and (found.error or found.state == "done") and found
+
+    return servers.until(has_run)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import project
 import pytest
 import servers
 from stacks import needs_django
@@ -12,10 +11,9 @@ from test_celery_worker import url  # noqa: F401
 
 
 @needs_django
-@pytest.mark.parametrize("backends", [project.OURS, project.BUILT_IN])
 @pytest.mark.parametrize("app", ["cachalot", "cacheops"])
-def test_a_query_cache_follows_the_decision(app, backends, url, triumvir_cluster):  # noqa: F811
+def test_a_query_cache_follows_the_decision(app, url, triumvir_cluster):  # noqa: F811
     servers.query("stock", "drop table if exists counters")
     servers.query("stock", "create table counters as select 1 as id, 0 as n")
     program = Path(__file__).with_name("cached_project.py")
-    subprocess.run([sys.executable, program, app, backends, url, triumvir_cluster.replicas[0]], check=True)
+    subprocess.run([sys.executable, program, app, url, triumvir_cluster.replicas[0]], check=True)

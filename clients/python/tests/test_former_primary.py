@@ -47,8 +47,9 @@ def recovers(stack):
     return order.is_placed()
 
 
-@having(stacks.DRIVERS)
-def test_a_connection_that_was_passed(stack):
+# The pool of asyncpg would reset the setting.
+@having([stack for stack in stacks.DRIVERS if not isinstance(stack, stacks.AsyncpgPool)])
+def test_a_connection_that_is_lent_again(stack):
     execute(stack, "orders", DEMOTE, "commit")
     with pytest.raises(Exception, match=r"(?i)read.only"):
         Order(stack).place()
@@ -73,9 +74,10 @@ def test_a_pool_that_takes_closed_connections_back_and_the_block_around_it():
         with pool.connection() as orders:
             orders.execute(DEMOTE)
         with psycopg.connect(dbname="stock") as stock:
-            with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), Triumvir().begin() as transaction:
-                with transaction.at("stock", nullcontext(stock)), transaction.at("orders", pool.connection()) as orders:
-                    orders.execute("insert into t values (0)")
+            client = Triumvir(databases={"orders": pool, "stock": lambda: nullcontext(stock)})
+            with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), client.begin() as transaction:
+                with transaction.at("stock"), transaction.at("orders") as handle:
+                    handle.execute("insert into t values (0)")
             assert orders.closed and stock.info.transaction_status.name == "IDLE"
 
 
@@ -83,14 +85,15 @@ def test_a_pool_that_takes_closed_connections_back_and_the_block_around_it():
 def test_the_rollback_of_a_closed_connection_does_not_hide_the_refusal():
     with psycopg2.connect(dbname="orders") as orders:
         orders.cursor().execute(DEMOTE)
-    with pytest.raises(psycopg2.errors.ReadOnlySqlTransaction), Triumvir().begin() as transaction:
-        with transaction.at("orders", orders):
-            orders.cursor().execute("insert into t values (0)")
+    client = Triumvir(databases={"orders": lambda: orders})
+    with pytest.raises(psycopg2.errors.ReadOnlySqlTransaction), client.begin() as transaction:
+        with transaction.at("orders") as handle:
+            handle.cursor().execute("insert into t values (0)")
     assert orders.closed
 
 
 @postgres
-@having(stacks.DJANGO[:1])
+@having(stacks.DJANGO)
 @pytest.mark.parametrize("database", servers.DATABASES)
 @pytest.mark.parametrize("between", [nullcontext, plain.atomic])
 def test_a_transaction_that_django_has_begun(stack, database, between):

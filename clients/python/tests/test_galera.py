@@ -61,7 +61,7 @@ async def test_steps_commit_once_and_a_refusal_or_a_cancel_undoes_them(flow):
     assert [*map(written_locally, sagas)] == [["a", "b"], ["a", "-a"], ["a", "-a"]]
 
 
-@using([*LIBRARIES, stacks.DJANGO[0]])
+@using([*LIBRARIES, *stacks.DJANGO])
 async def test_a_function_that_commits_is_stuck_however_it_ends(flow):
     async def leak(step, stock):
         await flow.stack.execute(stock, COMMITTING)
@@ -79,7 +79,7 @@ async def test_a_function_that_commits_is_stuck_however_it_ends(flow):
     assert servers.query("stock", f"select id from triumvir_step where kind = '{flow.kind}'") == []
 
 
-@using([*LIBRARIES, stacks.DJANGO[0]])
+@using([*LIBRARIES, *stacks.DJANGO])
 async def test_a_statement_that_would_commit_is_refused(flow: Flow) -> None:
     """Proves: as with XA, such an attempt leaves no rows, and is retried."""
 
@@ -96,7 +96,7 @@ async def test_a_statement_that_would_commit_is_refused(flow: Flow) -> None:
     assert (found.state, len(found.failed), written_locally(saga)) == ("done", 3, ["a"])
 
 
-@using([stacks.DJANGO[0]])
+@using(stacks.DJANGO)
 async def test_nothing_commits_by_itself_after_a_hidden_rollback(flow: Flow) -> None:
     """Proves: the rest of the function commits nothing, although its session had autocommit."""
 

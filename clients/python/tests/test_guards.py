@@ -2,19 +2,15 @@
 
 import asyncio
 import functools
-from contextlib import asynccontextmanager, nullcontext
 
 import asyncpg
-import project  # noqa: F401
 import psycopg
 import pytest
-from django.core.exceptions import ImproperlyConfigured
-from django.core.handlers.base import BaseHandler
 from sqlalchemy.orm import Session, sessionmaker
+from stacks import borrowed
 from test_sqlalchemy import Item, Order, engines  # noqa: F401
 
 from triumvir import AsyncTriumvir, NotPrepared, Triumvir, guarded
-from triumvir.django import AtomicRequests
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
 STRAY = ["rollback", "insert into placed_orders values (1, 'book')", "commit"]
@@ -37,21 +33,10 @@ def test_a_session_that_chooses_another_engine_only_reads_there(shop, engines): 
     assert (shop.orders(), shop.books()) == ([1], 10)
 
 
-def test_a_connection_without_room_for_the_guards_is_refused(shop):
-    class Compiled:
-        __slots__ = ("commit", "cursor", "rollback")
-
-    with psycopg.connect(dbname="orders") as real, pytest.raises(TypeError, match="cannot guard"):
-        given = Compiled()
-        given.commit, given.cursor, given.rollback = real.commit, real.cursor, real.rollback
-        with Triumvir().begin() as transaction, transaction.at("orders", nullcontext(given)):
-            pass
-
-
 def test_the_cursors_of_a_function_are_guarded(shop):
     connection = psycopg.connect(dbname="orders", cursor_factory=functools.partial(psycopg.Cursor))
     connection.execute("select 1")
-    with pytest.raises(NotPrepared), Triumvir().begin() as transaction, transaction.at("orders", connection):
+    with pytest.raises(NotPrepared), Triumvir().begin() as transaction, borrowed(transaction, "orders", connection):
         for statement in STRAY:
             connection.execute(statement)
     assert shop.orders() == []
@@ -64,26 +49,22 @@ def test_asyncpg_is_guarded_behind_the_proxy_of_a_tracer(shop):
         def __getattr__(self, name):
             return getattr(self.__wrapped__, name)
 
-        async def __aenter__(self):
+        async def connect(self):
             self.__wrapped__ = await asyncpg.connect(database="orders")
-            await self.execute("begin")
             return self
 
-        async def __aexit__(self, *_):
-            await self.close()
-
     async def work(transaction):
-        async with transaction.at("orders", Traced()) as orders:
+        async with transaction.at("orders") as orders:
             for statement in STRAY:
                 await orders.execute(statement)
 
     with pytest.raises(NotPrepared):
-        asyncio.run(AsyncTriumvir().transact(work))
+        asyncio.run(AsyncTriumvir(databases={"orders": Traced().connect}).transact(work))
     assert shop.orders() == []
 
 
 @pytest.mark.parametrize("is_pooled", [True, False])
-def test_an_earlier_connection_of_asyncpg_writes_only_in_its_own_block(shop, is_pooled):
+def test_an_earlier_connection_of_asyncpg_does_not_write_in_a_transaction(shop, is_pooled):
     async def main():
         async with asyncpg.create_pool(database="orders", min_size=1, max_size=1) as pool:
             earlier = await (guarded(pool).acquire() if is_pooled else guarded(asyncpg.connect)(database="orders"))
@@ -94,14 +75,9 @@ def test_an_earlier_connection_of_asyncpg_writes_only_in_its_own_block(shop, is_
                 ):
                     with pytest.raises(NotPrepared, match="would commit outside"):
                         await AsyncTriumvir().transact(write)
-                async with AsyncTriumvir().begin() as transaction, transaction.at("orders", lent(earlier)):
-                    await earlier.execute(STRAY[1])
+                await earlier.execute(STRAY[1])
             finally:
                 await (pool.release(earlier) if is_pooled else earlier.close())
-
-    @asynccontextmanager
-    async def lent(connection):
-        yield connection
 
     asyncio.run(main())
     assert shop.orders() == [1]
@@ -117,9 +93,3 @@ def test_a_guarded_pool_does_not_take_a_row_for_a_connection():
             return (await pool.fetchrow("select 1 as n")).n
 
     assert asyncio.run(main()) == 1
-
-
-def test_atomic_requests_stop_the_start_without_the_method_that_they_replace(monkeypatch):
-    monkeypatch.delattr(BaseHandler, "make_view_atomic")
-    with pytest.raises(ImproperlyConfigured):
-        AtomicRequests.ready(None)

@@ -27,7 +27,7 @@ from triumvir.sagas.worker import Worker
 
 LIBRARIES = [*stacks.REGISTERED, *stacks.POOLS]
 # For MariaDB, none of them is asynchronous.
-ASYNC = stacks.Alchemy("aiomysql", with_session=True, is_async=True).registered()
+ASYNC = stacks.Alchemy("aiomysql", with_session=True, is_async=True)
 BOTH = [stacks.REGISTERED[0], next((stack for stack in LIBRARIES if stack.is_async), ASYNC)]
 
 
@@ -236,34 +236,18 @@ async def test_a_lost_report_repeats_no_step(flow, triumvir_cluster):
     assert reached[0] == ["b", "c"]
 
 
-@pytest.mark.parametrize("level", [14, 15])
 @using(BOTH[:1])
-async def test_only_replicas_that_know_runs_are_asked_for_them(flow, triumvir_cluster, level):
-    claims, is_older = [], threading.Event()
-
+async def test_each_claim_asks_for_a_run(flow, triumvir_cluster):
     def note(path, asked):
-        claim = asked if "claim" in asked else asked.get("step", {}).get("next")
-        if claim:
+        if claim := asked if "claim" in asked else asked.get("step", {}).get("next"):
             claims.append(claim)
-        if "ahead" in asked and is_older.is_set():
-            return 400, {"retry": "no", "reason": "unknown-field", "field": "ahead"}
-        return None
 
-    def change(path, answer):
-        for attempt in answer[1], answer[1].get("next") or {}:
-            if "feature_level" in attempt:
-                attempt["feature_level"] = level
-        return answer
-
-    with behind(flow, triumvir_cluster, instead=note, change=change) as own:
+    claims = []
+    with behind(flow, triumvir_cluster, instead=note) as own:
         Chain(own)
         async with own.working(1):
             await flow.reaches(await flow.start(), "done")
-            assert ("ahead" in claims[0], {"ahead" in one for one in claims if "kind" in one}) == (False, {level > 14})
-            is_older.set()
-            count = len(claims)
-            assert servers.until(lambda: len(claims) > count + 2)
-            assert ("ahead" in claims[-1], "worker" in claims[-1]) == (False, True)
+    assert {("kind" in one, one["ahead"]) for one in claims} == {(False, True), (True, True)}
 
 
 if stacks.HAS_DJANGO:

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 import uuid
-from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -25,23 +25,21 @@ from gateway import gateway
 from sagas import LONG, Flow, create_tables, fail, insertion, nest, scenario, written_locally
 from servers import IS_MYSQL
 from stacks import done
+from test_contract import having
 
 import triumvir.django
 from triumvir import AsyncTriumvir, Driver, NotPrepared, Refused, Triumvir
-from triumvir.cluster import released
 from triumvir.sql import standby
-from triumvir.testing import Fake
 
 DAY = 86_400_000
 PAGE = (Path(__file__).parents[3] / "docs/use/local-steps.md").read_text(encoding="utf-8")
 LIBRARIES = [*stacks.REGISTERED, *stacks.POOLS]
 THREADS = stacks.REGISTERED[0]
-ASYNC = [stack for stack in LIBRARIES if stack.name == "asyncpg-registered"]
+ASYNC = [stack for stack in LIBRARIES if stack.name == "asyncpg"]
 
 
-def using(chosen, worlds=("cluster",)):
-    cases = [pytest.param(stack, world, id=f"{stack.name}-{world}") for stack in chosen for world in worlds]
-    return lambda test: pytest.mark.parametrize(("stack", "flow"), cases, indirect=True)(scenario(test))
+def using(chosen):
+    return lambda test: having(chosen)(scenario(test))
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -61,9 +59,8 @@ def quick_stop(monkeypatch):
 
 
 @pytest.fixture
-def flow(request, stack):
-    with Fake() if request.param == "fake" else nullcontext():
-        yield Flow(stack)
+def flow(stack):
+    return Flow(stack)
 
 
 def without_commits(lost):
@@ -100,7 +97,7 @@ async def test_each_library_commits_once_or_is_undone(flow):
     assert servers.query("stock", query) == [(good.name, False), (bad.name, True)]
 
 
-@using([THREADS, *ASYNC], worlds=("cluster", "fake"))
+@using([THREADS, *ASYNC])
 async def test_what_a_local_step_may_not_do(flow):
     stack = flow.stack
 
@@ -138,7 +135,7 @@ async def test_what_a_local_step_may_not_do(flow):
     assert written_locally(saga) == ["a", "nested"]
 
 
-@using([THREADS], worlds=("cluster", "fake"))
+@using([THREADS])
 async def test_a_local_step_that_is_given_up_is_closed(flow):
     flow.local("a")
     flow.local("b", lambda step, stock: fail(OSError("broken")), attempts=2, pause=0.001)
@@ -171,15 +168,13 @@ async def test_a_marker_that_the_cluster_refuses_is_stuck_and_has_taken_effect(f
 
 
 @using([THREADS])
-@pytest.mark.parametrize(("level", "requests", "step"), [(10, 0, "a"), (11, 1, "A")])
-async def test_the_cluster_hands_out_the_sql_once(flow, triumvir_cluster, level, requests, step):
+async def test_the_cluster_hands_out_the_sql_once(flow, triumvir_cluster):
     def change(path, answer):
         status, document = answer
         if path == "/v1/markers":
-            for kind, statements in released.markers().items():
-                assert document[kind] == statements
-                document[kind]["insert"] = statements["insert"].replace("{step}", "upper({step})")
-        return status, {**document, "feature_level": level}
+            for statements in document["postgres"], document["mariadb"]:
+                statements["insert"] = statements["insert"].replace("{step}", "upper({step})")
+        return status, document
 
     with gateway(triumvir_cluster.replicas[0], change) as (address, paths):
         flow.saga = flow.stack.new_client([address]).saga(flow.kind)
@@ -187,8 +182,8 @@ async def test_the_cluster_hands_out_the_sql_once(flow, triumvir_cluster, level,
         async with flow.working(1):
             for key in 1, 2:
                 await flow.reaches(await flow.start(key), "done")
-    assert paths.count("/v1/markers") == requests
-    assert servers.query("stock", f"select step from triumvir_step where kind = '{flow.kind}'") == [(step,)] * 2
+    assert paths.count("/v1/markers") == 1
+    assert servers.query("stock", f"select step from triumvir_step where kind = '{flow.kind}'") == [("A",)] * 2
 
 
 @pytest.mark.skipif(not IS_MYSQL, reason="PostgreSQL needs no new transaction for it")
@@ -605,8 +600,8 @@ if stacks.HAS_DJANGO:
             assert order.start(1).wait(LONG) == "done"
         assert hooks == [1]
 
-    @pytest.mark.parametrize(("world", "clean"), [(nullcontext, True), (nullcontext, False), (Fake, True)])
-    def test_a_local_step_with_django(world, clean, monkeypatch):
+    @pytest.mark.parametrize("clean", [True, False])
+    def test_a_local_step_with_django(clean, monkeypatch):
         if not clean:
             doubt_each_commit(monkeypatch)
         hooks, order = [], triumvir.django.client().saga(uuid.uuid4().hex)
@@ -651,10 +646,9 @@ if stacks.HAS_DJANGO:
 
         a.undo(lambda step, stock: write(step, "-a"))
         order.local("stock", name="b", timeout=LONG)(lambda step, stock: write(step, "b") or fail(Refused("no")))
-        with world():
-            saga = order.start(1)
-            with order.working(1, lease=LONG):
-                assert saga.wait(LONG) == "undone"
-            errors = [one.error for one in saga.describe().failed]
+        saga = order.start(1)
+        with order.working(1, lease=LONG):
+            assert saga.wait(LONG) == "undone"
+        errors = [one.error for one in saga.describe().failed]
         assert len(errors) == len(mistakes) and all(text in error for text, error in zip(mistakes, errors)), errors
         assert (written_locally(saga), hooks) == (["a", "-a"], [["a"]])

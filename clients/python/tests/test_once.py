@@ -5,7 +5,8 @@ import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -74,8 +75,21 @@ def connect(database, **options):
     return psycopg.connect(dbname=database, **options)
 
 
+def new_client(patience=60, **options):
+    """`options` are those of its connections."""
+    return Triumvir(
+        databases={name: partial(connect, name, **options) for name in servers.DATABASES}, patience=patience
+    )
+
+
+def announced(transaction):
+    """The transaction of a service that joins this one at `orders`, and prepares at the end of its block."""
+    transaction.add("orders", prepared=True)
+    return new_client().join(transaction.id)
+
+
 def write(transaction, database, number, **options):
-    with transaction.at(database, connect(database), **options) as connection:
+    with transaction.at(database, **options) as connection:
         connection.cursor().execute(f"insert into t values ({number})")
 
 
@@ -83,18 +97,18 @@ def receive(key, client=None, **options):
     """Whether this delivery commits."""
 
     def work(transaction):
-        with transaction.at("orders", connect("orders", **options), once=key):
+        with transaction.at("orders", once=key):
             pass
 
     with suppress(AlreadyDone):
-        (client or Triumvir()).transact(work)
+        (client or new_client(**options)).transact(work)
         return True
     return False
 
 
 def abandoned():
     """A transaction that nobody will commit or abort."""
-    return Triumvir().join(new_id(int(time.time() * 1000)))
+    return new_client().join(new_id(int(time.time() * 1000)))
 
 
 @every
@@ -165,8 +179,10 @@ def test_a_consumer_that_has_died_after_prepare_is_aborted(stack):
 @pytest.mark.skipif(IS_MYSQL, reason="the manual names this limit")
 def test_so_is_one_that_has_prepared_only_an_inner_block():
     def work(transaction, then=None):
-        with transaction.at("orders", connect("orders"), once=key):
-            write(transaction, "stock", number)
+        # Only the blocks of Django are prepared one after the other.
+        with connect("orders") as orders, stacks.borrowed(transaction, "orders", orders, once=key):
+            with connect("stock") as stock, stacks.borrowed(transaction, "stock", stock):
+                stock.execute(f"insert into t values ({number})")
             if then:
                 raise then
 
@@ -181,9 +197,9 @@ def test_a_request_that_arrives_twice_does_not_abort_its_own_transaction():
     key, number = new_key(), next(numbers)
     with Triumvir().begin() as transaction:
         transaction.add("orders", prepared=True)
-        write(Triumvir().join(transaction.id), "orders", number, once=key)
+        write(new_client().join(transaction.id), "orders", number, once=key)
         with pytest.raises(Exception, match=r"XAER_DUPID|has prepared its work"):
-            write(Triumvir().join(transaction.id), "orders", number, once=key)
+            write(new_client().join(transaction.id), "orders", number, once=key)
     assert not receive(key)
 
 
@@ -212,7 +228,7 @@ def test_duplicates_wait_for_the_outcome_of_a_prepared_holder(monkeypatch, commi
     key = new_key()
     with waiting(monkeypatch, 3) as (pool, wait):
         with suppress(OutOfStock), Triumvir().begin() as transaction:
-            write(transaction, "orders", next(numbers), once=key)
+            write(announced(transaction), "orders", next(numbers), once=key)
             others = [pool.submit(receive, key) for _ in range(3)]
             wait()
             assert not any(one.done() for one in others)
@@ -225,11 +241,11 @@ def test_a_holder_that_still_works_is_not_aborted(monkeypatch):
     monkeypatch.setattr(inbox, "GRACE", 0)
     key = new_key()
     with waiting(monkeypatch) as (pool, wait):
-        with Triumvir().begin() as transaction, transaction.at("orders", connect("orders"), once=key):
+        with new_client().begin() as transaction, transaction.at("orders", once=key):
             other = pool.submit(receive, key)
             wait(times=2)
             with pytest.raises(Conflict, match="still works"), Triumvir().independent():
-                receive(key, Triumvir(patience=0))
+                receive(key, new_client(patience=0))
             # The other one has found no holder so far.
             monkeypatch.setattr(inbox, "GRACE", 3600)
         assert not other.result()
@@ -239,7 +255,9 @@ def test_slow_consumers_do_not_abort_each_other_for_ever():
     """Each stays prepared until it is aborted, or for much longer than the first grace."""
 
     def work(transaction):
-        write(transaction, "orders", number, once=key)
+        # A block of Django inside a transaction is prepared at its own end.
+        with connect("orders") as orders, stacks.borrowed(transaction, "orders", orders, once=key):
+            orders.cursor().execute(f"insert into t values ({number})")
         attempts.append(transaction.id)
         until = time.monotonic() + (90 if len(attempts) == 1 else 2)
         while time.monotonic() < until and is_prepared(transaction.id):
@@ -326,14 +344,14 @@ def test_the_table_is_not_committed_with_earlier_work():
     with connect("orders") as orders:
         orders.execute(f"insert into t values ({number})")
         with pytest.raises(NotPrepared, match="open transaction"), Triumvir().begin() as transaction:
-            with transaction.at("orders", nullcontext(orders), once=new_key()):
+            with stacks.borrowed(transaction, "orders", orders, once=new_key()):
                 pass
     assert servers.rows(number, number)["orders"] == set()
 
 
 def test_the_block_keeps_its_isolation_level_and_its_kind_of_rows():
-    def work(transaction, connection):
-        with transaction.at("orders", closing(connection()), once=key, isolation="serializable") as orders:
+    def work(transaction):
+        with transaction.at("orders", once=key, isolation="serializable") as orders:
             cursor = orders.cursor()
             if not IS_MYSQL:
                 cursor.execute("show transaction_isolation")
@@ -349,12 +367,12 @@ def test_the_block_keeps_its_isolation_level_and_its_kind_of_rows():
     for connection in connections:
         drop_table()
         key = new_key()
-        Triumvir().transact(work, connection)
+        Triumvir(databases={"orders": connection}).transact(work)
         with pytest.raises(AlreadyDone):
-            Triumvir().transact(work, connection)
+            Triumvir(databases={"orders": connection}).transact(work)
         key = new_key()
         write(abandoned(), "orders", next(numbers), once=key)
-        Triumvir().transact(work, connection)
+        Triumvir(databases={"orders": connection}).transact(work)
 
 
 def test_the_statements_of_the_manual():
@@ -373,15 +391,15 @@ def test_a_message_without_an_id_is_refused(once):
 
 
 def test_once_is_never_taken_back_and_never_ambiguous():
-    with pytest.raises(ValueError, match="savepoint"), Triumvir().begin() as transaction:
-        transaction.at("orders", nullcontext(), once=new_key(), savepoint=True)
-    with pytest.raises(ValueError, match="already"), Triumvir().begin() as transaction:
+    with pytest.raises(ValueError, match="savepoint"), new_client().begin() as transaction:
+        transaction.at("orders", once=new_key(), savepoint=True)
+    with pytest.raises(ValueError, match="already"), new_client().begin() as transaction:
         write(transaction, "orders", next(numbers), once=new_key())
-        transaction.at("stock", nullcontext(), once=new_key())
+        transaction.at("stock", once=new_key())
     assert servers.left_prepared() == []
 
 
-@pytest.mark.parametrize("stack", [one for one in stacks.ALL if isinstance(one, stacks.Django)], indirect=True)
+@pytest.mark.parametrize("stack", stacks.DJANGO, indirect=True)
 def test_the_forms_of_django(stack):
     atomic, key = triumvir.django.atomic, new_key()
     with atomic(once=key) as transaction:

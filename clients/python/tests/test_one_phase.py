@@ -38,7 +38,7 @@ MINUTE = 60_000
 PAGE = (Path(__file__).parents[3] / "docs/use/one-phase.md").read_text(encoding="utf-8")
 MIGRATION = re.findall(r"CREATE TABLE triumvir_commit[^;]*", PAGE)[IS_MYSQL]
 ALL = [*stacks.REGISTERED, *stacks.DJANGO]
-THREADS, DJANGO = stacks.REGISTERED[:1], stacks.DJANGO[:1]
+THREADS, DJANGO = stacks.REGISTERED[:1], stacks.DJANGO
 ASYNC = [stack for stack in ALL if stack.is_async]
 SOME = [*THREADS, *ASYNC[1:2], *DJANGO]
 only_postgres = pytest.mark.skipif(IS_MYSQL, reason="only PostgreSQL has readers, warnings and deferred constraints")
@@ -189,14 +189,14 @@ async def test_two_writers_go_through_the_cluster(app):
     assert app.written("orders") == app.written("stock") == [0]
 
 
-@pytest.mark.parametrize("reason", ["id", "first attempt", "part", "start", "signal", "passed connection"])
+@pytest.mark.parametrize("reason", ["id", "first attempt", "part", "start", "signal", "another block of Django"])
 @using([*THREADS, *DJANGO])
 async def test_what_else_goes_through_the_cluster(app, reason):
     saga = app.connected.saga(uuid.uuid4().hex)
     saga.wait("paid")
 
-    def passed(transaction):
-        with closing(servers.connect("stock")) as connection, transaction.at("stock", nullcontext(connection)):
+    def outside(transaction):
+        with THREADS[0].connect("stock") as connection, stacks.borrowed(transaction, "stock", connection):
             connection.cursor().execute("select 1")
 
     then = {
@@ -205,7 +205,7 @@ async def test_what_else_goes_through_the_cluster(app, reason):
         "part": lambda transaction: transaction.add("keys", operations=[{"put": {"key": "a", "value": "b"}}]),
         "start": lambda _: saga.start(2),
         "signal": lambda transaction: saga.handle(1).signal("paid", transaction=transaction),
-        "passed connection": passed,
+        "another block of Django": outside,
     }[reason]
     if reason == "signal":
         saga.start(1)

@@ -26,7 +26,6 @@ from stacks import done
 from triumvir import AsyncOutbox, Outbox, Triumvir
 from triumvir.django.outbox import Outbox as DjangoOutbox
 from triumvir.django.outbox.operations import STATEMENTS, ExtendTable
-from triumvir.testing import Fake
 from triumvir.testing.cluster import program
 
 TEXT = "%s %(a)s ' \\ \" \0 ? :a $1 {} ä 😀"
@@ -69,7 +68,7 @@ def outbox_on(stack, connection):
     return (AsyncOutbox if stack.is_async else Outbox)(connection)
 
 
-@using([*stacks.DRIVERS, *stacks.DJANGO[:1]])
+@using([*stacks.DRIVERS, *stacks.DJANGO])
 def test_rows_commit_and_roll_back_with_an_ordinary_transaction(stack, at):
     async def write(connection, end):
         outbox = outbox_on(stack, connection)
@@ -164,37 +163,10 @@ def test_a_row_keeps_its_time_in_any_time_zone(stack, at, extended, autumn):
     assert repeated == ("1900000600.000000" if is_exact else "1900004200.000000")
 
 
-@using([stack for stack in stacks.DRIVERS if stack.autocommit] + stacks.DJANGO[:1])
-def test_the_fake_leaves_a_row_until_its_time(stack, extended):
-    async def relay():
-        async with stack.alone("stock") as connection:
-            outbox = outbox_on(stack, connection)
-            await done(outbox.publish("events", MESSAGE, not_before=datetime.now(UTC) + timedelta(hours=1)))
-            early = await done(fake.relay(outbox))
-            fake.advance(timedelta(minutes=70))
-            return early, await done(fake.relay(outbox))
-
-    with Fake() as fake:
-        assert stack.run(relay()) == ([], [("events", {"publish": [MESSAGE]})])
-
-
 def test_with_autocommit_a_row_commits_at_once(at):
     with servers.connect("stock") as connection:
         Outbox(connection).publish(at, MESSAGE)
         assert rows(at) == [{"publish": [MESSAGE]}]
-
-
-@using([stack for stack in stacks.DRIVERS if stack.autocommit] + stacks.DJANGO[:1])
-def test_the_fake_reads_with_each_library(stack):
-    async def relay():
-        async with stack.alone("stock") as connection:
-            outbox = outbox_on(stack, connection)
-            await done(outbox.publish("events", MESSAGE))
-            return [await done(fake.relay(outbox)) for _ in range(2)]
-
-    servers.query("stock", "delete from triumvir_outbox")
-    with Fake() as fake:
-        assert stack.run(relay()) == [[("events", {"publish": [MESSAGE]})], []]
 
 
 if not IS_MYSQL:  # There, the tests' user cannot create a database.

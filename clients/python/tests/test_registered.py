@@ -73,7 +73,7 @@ def test_a_database_is_entered_many_times_and_prepared_at_the_end(stack):
     assert order.rows() == {"orders": {order.number, order.second}, "stock": {order.number}}
 
 
-@having([*stacks.REGISTERED[:1], *stacks.DJANGO[:1]])
+@having([*stacks.REGISTERED[:1], *stacks.DJANGO])
 def test_a_late_commit_request_is_retried_with_ordinary_work(stack, monkeypatch, real_promise, offers):
     def be_late(work):
         parts.append("carried" if work._state.commit.voters else work.parts["orders"])
@@ -184,7 +184,7 @@ def test_an_absent_identity_is_asked_for_again(triumvir_cluster, monkeypatch):
     assert servers.until(lambda: steps.run(client._cluster.check("orders")).identity)
 
 
-@having([stacks.DRIVERS[0], stacks.REGISTERED[0]])
+@having([*stacks.REGISTERED[:1], *stacks.DJANGO])
 @pytest.mark.parametrize("change", ["moved", "absent"])
 def test_an_identity_that_is_old_or_absent_stops_nothing(stack, monkeypatch, change):
     def changed(cluster, participant, again=False):
@@ -218,20 +218,28 @@ def narrow(triumvir_cluster):
 
 @pytest.mark.parametrize("is_registered", [False, True])
 def test_the_identity_is_checked_without_the_right_to_the_servers_identifier(narrow, monkeypatch, is_registered):
-    def of_older_replica(cluster, participants):
+    @contextmanager
+    def lent(transaction):
+        with narrow(database) as orders, stacks.borrowed(transaction, "orders", orders):
+            yield orders
+
+    def block(transaction):
+        return transaction.at("orders") if is_registered else lent(transaction)
+
+    def from_before_the_revoke(cluster, participants):
         answer = yield from usual(cluster, participants)
         answer["participants"][0]["identity"]["query"] = "SELECT system_identifier::text FROM pg_control_system()"
         return answer
 
     def work(transaction):
-        with transaction.at("orders", *([] if is_registered else [narrow(database)])) as orders:
+        with block(transaction) as orders:
             reached.append(database)
             orders.execute(f"insert into t values ({number})")
 
     number, reached, usual, database = next(numbers), [], Cluster._begin, "orders"
     with closing(Triumvir(databases={"orders": lambda: narrow(database)} if is_registered else None)) as client:
         with monkeypatch.context() as patch:
-            patch.setattr(Cluster, "_begin", of_older_replica)
+            patch.setattr(Cluster, "_begin", from_before_the_revoke)
             steps.run(client._cluster.check("orders"))
         with pytest.raises(NotPrepared, match=r"orders: this user may not check.*pg_control_system"):
             client.transact(work)
@@ -397,22 +405,6 @@ def test_a_write_on_a_connection_from_before_is_refused(stack):
     order.place()
 
 
-@having([stack for stack in BARE if not isinstance(stack, stacks.Asyncpg)])
-def test_a_connection_from_before_can_be_passed_to_a_block(stack):
-    async def program():
-        async with stack.stray("orders") as earlier:
-
-            async def work(transaction):
-                async with stacks.entered(transaction.at("orders", earlier), stack.is_async):
-                    await stack.write(earlier, order.number)
-
-            await stack.transact(work)
-
-    order = Order(stack)
-    stack.run(program())
-    assert order.rows()["orders"] == {order.number}
-
-
 @having(stacks.REGISTERED[:2])
 @pytest.mark.parametrize("is_passed", [False, True])
 def test_another_thread_or_task_joins_only_if_it_is_given_the_transaction(stack, is_passed):
@@ -444,13 +436,8 @@ def test_a_transaction_can_name_its_databases(stack):
 
 
 @one
-def test_both_forms_mix_at_different_databases(stack):
-    order = Order(stack)
-    with stack.client.begin() as transaction, transaction.at("orders", stack.source("orders")) as orders:
-        stack.run(stack.write(orders, order.number))
-        stack.run(order.take(transaction))
-    assert order.is_placed()
-    for second in ({"connection": nullcontext()}, {"isolation": "serializable"}, {"once": ("a", "b")}):
+def test_a_later_block_cannot_change_the_terms_of_the_first(stack):
+    for second in ({"isolation": "serializable"}, {"once": ("a", "b")}):
         with pytest.raises(ValueError, match="orders"), stack.client.begin() as transaction:
             with transaction.at("orders"):
                 transaction.at("orders", **second)
@@ -804,14 +791,8 @@ if not IS_MYSQL:
             assert (orders.autocommit, orders.info.transaction_status.name) == (autocommit, "IDLE")
 
     LOCK = "lock table t in share mode"
-    # One for each hook, and all in the long run.
-    HOOKS = ("psycopg", "psycopg2-autocommit", "psycopg-async", "asyncpg")
-    HOOKS += ("sqlalchemy-psycopg-session", "sqlalchemy-asyncpg-session-async")
-    HOOKED = [stack for stack in stacks.DRIVERS if stack.name in HOOKS or "TRIUMVIR_PROGRAMS" in os.environ]
-    # asyncpg cannot tell whether it has sent a statement.
-    RESTARTING = [stack for stack in HOOKED if "asyncpg" not in stack.name]
 
-    @having([*HOOKED, *stacks.REGISTERED])
+    @having([*stacks.BORROWED, *stacks.REGISTERED])
     @pytest.mark.parametrize("how", ["first", "option", "late"])
     def test_lock_table_never_reads_old_data_silently(stack, how, caplog):
         async def program(transaction):
@@ -830,13 +811,13 @@ if not IS_MYSQL:
 
         number = next(numbers)
         is_refused = how == "late" and stack.is_registered
-        is_late = how == "late" or (how == "first" and stack in HOOKED and stack not in RESTARTING)
+        is_late = how == "late"
         warned.clear()
         with pytest.raises(NotPrepared, match="option `lock`") if is_refused else nullcontext():
             assert Order(stack).place(program) == (how == "first" and not is_late)
         assert ("option `lock`" in caplog.text) == (is_late and not is_refused)
 
-    @having(RESTARTING)
+    @having(stacks.BORROWED)
     @pytest.mark.parametrize("then", ["nothing", "commit", "failed lock"])
     def test_a_block_that_begins_with_locks_keeps_its_settings_and_its_guard(stack, then):
         async def program(transaction):
@@ -864,7 +845,11 @@ if not IS_MYSQL:
         def block(**options):
             orders = psycopg.connect(dbname="orders", options=r"-c default_transaction_isolation=repeatable\ read")
             old = orders.cursor()
-            with Triumvir().begin() as transaction, transaction.at("orders", orders, **options):
+            with (
+                closing(orders),
+                Triumvir().begin() as transaction,
+                stacks.borrowed(transaction, "orders", orders, **options),
+            ):
                 yield orders, old
 
         first, unseen, ignored = next(numbers), next(numbers), next(numbers)

@@ -15,14 +15,7 @@ from triumvir import Refused, Triumvir
 
 # ruff: noqa: F811
 
-both = using("psycopg", "asyncpg", worlds=["server"])
-NEWER = [
-    lambda saga: saga.find(),
-    lambda saga: saga.schedule("daily", "0 0 * * *", overlap="skip"),
-    lambda saga: saga.schedule("daily", "0 0 * * *", catch_up=60),
-    lambda saga: saga.pause_schedule("daily"),
-    lambda saga: saga.resume_schedule("daily"),
-]
+both = using("psycopg", "asyncpg")
 
 
 def test_the_retry_of_a_cancel_spares_the_successor(triumvir_server):
@@ -123,23 +116,3 @@ async def test_a_step_runs_in_the_trace_of_its_start(flow):
     assert seen.pop("untraced") == (None, 0)
     [(header, current)] = {*seen.values()}
     assert current == span.context.span_id and header.startswith(f"00-{span.context.trace_id:032x}-{current:016x}-")
-
-
-def test_a_released_cluster_refuses_what_is_newer(triumvir_server):
-    def released(path, asked):
-        unknown = [name for name in ("newest", "overlap", "catch_up_millis") if name in path or name in asked]
-        if unknown or path.endswith(("/pause", "/resume")):
-            detail = f"unknown field `{unknown[0]}`" if unknown else f"{path} does not exist"
-            return 400, {"code": "TV0012", "detail": detail, "retry": "no"}
-
-    with gateway(triumvir_server.replicas[0], instead=released) as (address, _):
-        (report := Triumvir([address]).saga("report")).schedule("daily", "0 0 * * *")
-        for use in NEWER:
-            with pytest.raises(Refused, match="needs feature level 12"):
-                use(report)
-
-
-def test_the_fake_refuses_what_is_newer(triumvir_fake):
-    for use in NEWER:
-        with pytest.raises(NotImplementedError, match="triumvir_server"):
-            use(Triumvir().saga("report"))

@@ -1,4 +1,4 @@
-"""Branches, timers, queued signals, children, heartbeats, schedules, limits and history: cluster and fake."""
+"""Branches, timers, queued signals, children, heartbeats, schedules, limits and history."""
 
 import asyncio
 import datetime
@@ -275,7 +275,7 @@ async def test_a_step_defers_only_the_signals_inside_a_savepoint_of_django(flow)
     assert await queued(flow, waiting, 2) == [1, 2]
 
 
-@using("psycopg-registered")
+@using("psycopg")
 async def test_the_savepoint_of_a_block_cannot_take_back_the_signal_of_a_step(flow):
     (waiting, _), sender = await receivers(flow), Flow(flow.stack)
 
@@ -289,7 +289,7 @@ async def test_the_savepoint_of_a_block_cannot_take_back_the_signal_of_a_step(fl
         assert "cannot take back" in (await sender.reaches(await sender.start(), "undone")).cause
 
 
-@using("psycopg", worlds=["cluster"])
+@using("psycopg")
 async def test_a_step_does_not_commit_while_its_signal_is_in_doubt(flow, triumvir_cluster):
     (waiting, _), sender, attempts = await receivers(flow), Flow(flow.stack), []
 
@@ -516,7 +516,7 @@ async def test_the_last_progress_survives_although_its_heartbeat_was_dropped(flo
     assert seen == [None, 5, 10, 20]
 
 
-@using("psycopg", worlds=["cluster"])
+@using("psycopg")
 async def test_a_delayed_heartbeat_does_not_bring_its_progress_back(flow, triumvir_cluster, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.heartbeats.EVERY", 0)
     monkeypatch.setattr("triumvir.cluster.requests.HEARTBEAT_PATIENCE", LONG)
@@ -643,7 +643,7 @@ async def test_a_value_that_the_cluster_would_refuse_is_fatal(flow):
         assert (await flow.reaches(await flow.start(), "done")).results == {"use": nest(32, [])}
 
 
-@using("psycopg", "asyncpg", worlds=["cluster"])
+@using("psycopg", "asyncpg")
 async def test_a_step_with_a_malformed_part_is_retried(flow):
     flow.step("a", lambda step: step.add("keys", operations=[{"put": {"key": "a"}}]), pause=LONG)
     async with flow.working():
@@ -652,7 +652,7 @@ async def test_a_step_with_a_malformed_part_is_retried(flow):
     assert written(saga) == []
 
 
-@using("psycopg", worlds=["cluster"])
+@using("psycopg")
 async def test_heartbeats_are_thinned_out_survive_an_outage_and_move_the_deadline(flow, triumvir_cluster, monkeypatch):
     monkeypatch.setattr("triumvir.cluster.requests.HEARTBEAT_PATIENCE", 0)
     attempts, usual, sent, is_down = [], Attempt.call, [], True
@@ -749,7 +749,7 @@ async def test_a_wrong_choice_commits_nothing_and_is_stuck(flow):
             assert written(saga) == ([] if text in mistakes else ["a"])
 
 
-@using("psycopg-registered", "asyncpg-registered")
+@using("psycopg", "asyncpg")
 async def test_a_local_step_reports_the_choice_in_its_marker(flow, monkeypatch):
     child, usual, runs = Flow(flow.stack), Attempt.returned, []
 
@@ -780,7 +780,7 @@ async def test_a_local_step_reports_the_choice_in_its_marker(flow, monkeypatch):
     assert (await done(child.saga.handle("ä'\\").describe())).input == 1
 
 
-@using("psycopg", "asyncpg", worlds=["cluster"])
+@using("psycopg", "asyncpg")
 async def test_a_schedule_starts_a_saga_for_each_time(flow):
     seen = {}
 
@@ -805,7 +805,7 @@ async def test_a_schedule_starts_a_saga_for_each_time(flow):
     assert seen and all(key.startswith("often@") and key.endswith("+09:00") and seen[key] == [1] for key in seen)
 
 
-@using("psycopg", worlds=["cluster"])
+@using("psycopg")
 async def test_limits_hold_over_all_workers(flow):
     workers, alone, times = [Flow(flow.stack, flow.kind, at_once=50) for _ in range(2)], threading.Lock(), []
 
@@ -844,26 +844,3 @@ async def test_an_ended_saga_starts_its_history(flow):
     events = [(one["step"], one["visit"], one["kind"]) for one in bad["timeline"]]
     assert events == [("a", 1, "done"), ("a", 2, "done"), ("b", 1, "refused"), ("a", 2, "undone"), ("a", 1, "undone")]
     assert good["started_millis"] <= good["timeline"][0]["at_millis"] <= good["ended_millis"]
-
-
-@using("psycopg", worlds=["cluster"])
-async def test_an_attempt_of_an_older_cluster_fails_with_its_feature_level(flow, triumvir_cluster):
-    def older(path, answer):
-        return answer[0], {
-            name: value for name, value in answer[1].items() if name not in ("visit", "now_millis", "feature_level")
-        }
-
-    def unknown(path, asked):
-        if path.endswith("/signals"):
-            return 404, {"code": "TV0012", "detail": f"{path} does not exist", "retry": "no"}
-
-    uses = [lambda call: call.end(), lambda call: call.heartbeat(), lambda call: fail(Later(1))]
-    with gateway(triumvir_cluster.replicas[0], older, unknown) as (address, _):
-        order = Triumvir([address]).saga(flow.kind)
-        with refused("needs feature level 9"):
-            order.signal_or_start(1, "add")
-        order.call(name="a", timeout=LONG, pause=DAY)(lambda call: uses[call.input](call))
-        with order.working(1, lease=LONG):
-            for number in range(len(uses)):
-                found = await flow.until(await flow.start(number, number), lambda found: found.error)
-                assert "needs feature level 9" in found.error and not found.stuck

@@ -73,7 +73,7 @@ def test_the_outbox_takes_ordinary_values():
         assert connection.execute("select count(*) from triumvir_outbox group by part").fetchall() == [(2,), (2,)]
 
 
-@using("psycopg", "asyncpg", worlds=["cluster"])
+@using("psycopg", "asyncpg")
 async def test_a_call_whose_result_cannot_be_sent_has_taken_effect(flow):
     def swallow(call):
         with suppress(ValueError):
@@ -108,7 +108,7 @@ async def test_a_call_whose_result_cannot_be_sent_has_taken_effect(flow):
     assert refunded == [*ends]
 
 
-@using("psycopg-registered", worlds=["cluster"])
+@using("psycopg")
 async def test_a_compensation_that_chooses_has_not_taken_effect(flow):
     async def charge(call):
         call.go_to("missing")
@@ -124,7 +124,7 @@ async def test_a_compensation_that_chooses_has_not_taken_effect(flow):
     assert not found.took_effect
 
 
-@using("psycopg-registered", worlds=["cluster"])
+@using("psycopg")
 async def test_a_signal_takes_no_room_from_a_local_step(flow):
     flow.saga.wait("go")
     flow.local("a", lambda step, stock: step.result_of("go"))

@@ -109,7 +109,7 @@ async def test_a_call_that_is_given_up_is_compensated_with_its_key(flow):
     assert all(text in found.failed[-1].traceback for text in ("OSError: no answer", "the provider is down"))
 
 
-@using("psycopg", "sqlalchemy-asyncpg-session-async-registered", "django")
+@using("psycopg", "sqlalchemy-asyncpg-session-async", "django")
 async def test_what_a_retry_cannot_cure_is_stuck(flow):
     number = next(servers.numbers)
     servers.query("orders", f"insert into t values ({number})")
@@ -192,31 +192,21 @@ def test_a_claim_whose_answer_is_lost_is_repeated_with_its_text(kind, triumvir_c
     assert texts[lost[0] - 1] == texts[lost[0]] and len(set(texts[: lost[0]])) == lost[0]
 
 
-def test_replicas_of_634e3262_get_nothing_new(kind, triumvir_cluster):
-    refused = []
+def test_a_worker_waits_until_a_new_cluster_has_its_feature_level(kind, triumvir_cluster):
+    def too_early(path, asked):
+        if path.startswith("/v1/claims/") and refusals:
+            return 503, refusals.pop()
 
-    def older(path, asked):
-        fields = {*asked, *asked.get("step", ()), *(name for step in asked.get("steps", ()) for name in step)}
-        for name in fields & {"worker", "claim", "lease_millis", "version", "attempts", "next", "fatal", "traceback"}:
-            refused.append(path.partition("?")[0])
-            return 400, {"code": "TV0010", "detail": f"unknown field `{name}`", "retry": "no"}
-
-    def without_newer(_, answer):
-        return answer[0], {name: value for name, value in answer[1].items() if name not in ("visit", "feature_level")}
-
-    with gateway(triumvir_cluster.replicas[0], without_newer, older) as (address, _):
-        order, newer = (Triumvir([address]).saga(kind, version=version) for version in (None, 1))
-        for code in order, newer:
-            code.call(name="a", timeout=LONG)(lambda call: call.failures or b"no JSON")
-            code.call(name="b", timeout=LONG)(lambda call: None)
+    refusals = [{"code": "TV0001", "reason": "feature-level", "detail": "not yet", "retry": "same-request"}] * 3
+    with gateway(triumvir_cluster.replicas[0], instead=too_early) as (address, _):
+        order = Triumvir([address]).saga(kind)
+        order.call(name="a", timeout=LONG)(lambda call: None)
         with order.working(1):
             assert Triumvir().saga(kind).start(1).wait(LONG) == "done"
-        assert set(refused) == {f"/v1/claims/{kind}"}
-        with pytest.raises(Refused, match="unknown field"):
-            newer.work(1)
+    assert not refusals
 
 
-@using("psycopg", "asyncpg", worlds=["cluster"])
+@using("psycopg", "asyncpg")
 async def test_a_call_that_hangs_does_not_use_up_the_worker(flow, caplog, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.aio.TaskSlot.grace", 0.01)
     gate, runs, attempts, usual = threading.Event(), [], [], Attempt.call
@@ -249,7 +239,7 @@ async def test_a_call_that_hangs_does_not_use_up_the_worker(flow, caplog, monkey
         await flow.abandoned_runs_end()
 
 
-@using("asyncpg", worlds=["cluster"])
+@using("asyncpg")
 async def test_a_coroutine_whose_attempt_is_lost_is_cancelled(flow):
     async def work(step):
         if not step.failures:
@@ -262,14 +252,16 @@ async def test_a_coroutine_whose_attempt_is_lost_is_cancelled(flow):
 
 
 def test_a_step_keeps_its_prepared_work_for_longer_than_an_orphan(kind, triumvir_cluster):
-    client, name = Triumvir(), f"brief{kind}"
+    name = f"brief{kind}"
+    client = Triumvir(databases={name: lambda: psycopg.connect(dbname=name)})
     order, prepared = client.saga(kind), f"select gid from pg_prepared_xacts where database = '{name}'"
 
     @order.step(timeout=LONG)
     def a(step):
         orphan = client.join(new_id(int(time.time() * 1000)))
-        for transaction in step, orphan:
-            with transaction.at(name, psycopg.connect(dbname=name)) as connection:
+        step.add(name, prepared=True)
+        for transaction in client.join(step.id), orphan:
+            with transaction.at(name) as connection:
                 connection.execute("select txid_current()")
         assert servers.until(lambda: orphan.id not in str(servers.query("orders", prepared)))
         return step.failures

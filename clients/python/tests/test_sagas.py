@@ -1,8 +1,8 @@
-"""The same sagas with a cluster and with the fake, with threads and with asyncio."""
+"""The same sagas with threads and with asyncio."""
 
 import asyncio
 import datetime
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from decimal import Decimal
 
 import pytest
@@ -10,28 +10,26 @@ import servers
 import stacks
 from sagas import LONG, Flow, fail, scenario, written
 from stacks import done
+from test_contract import having
 
-from triumvir import Conflict, NotPrepared, Refused
+from triumvir import Conflict, NotPrepared, Refused, Triumvir
 from triumvir.django import atomic
-from triumvir.testing import Fake
 
 DAY = datetime.timedelta(days=1)
 
 
-def using(*names, worlds=("cluster", "fake")):
+def using(*names):
     chosen = [stack for stack in stacks.ALL if stack.name in names or not names]
-    cases = [pytest.param(stack, world, id=f"{stack.name}-{world}") for stack in chosen for world in worlds]
-    return lambda test: pytest.mark.parametrize(("stack", "flow"), cases, indirect=True)(scenario(test))
+    return lambda test: having(chosen)(scenario(test))
 
 
 everywhere = using("psycopg", "asyncpg")
 
 
 @pytest.fixture
-def flow(request, stack, monkeypatch):
+def flow(stack, monkeypatch):
     monkeypatch.setattr("triumvir.sagas.worker.CLAIM_WAIT", 0.01)
-    with Fake() if request.param == "fake" else nullcontext():
-        yield Flow(stack)
+    return Flow(stack)
 
 
 def refused(code):
@@ -89,7 +87,7 @@ async def test_mistakes_are_retried_and_undo_nothing(flow):
         "SystemExit": leave,
         "CancelledError": lambda step: fail(asyncio.CancelledError()),
         "the program went on": swallow,
-        "not the name": lambda step: step.at("Orders", None),
+        "not the name": lambda step: step.at("Orders"),
         "TV0063": lambda step: flow.saga.handle("nobody").describe(),
         "Conflict": lambda step: fail(Conflict("a lock")),
         "keys": lambda step: step.add("keys", operation=[]),
@@ -230,7 +228,7 @@ async def test_a_savepoint_of_django_takes_a_start_back(flow):
         dropped.describe()
 
 
-@using(worlds=["cluster"])
+@using()
 async def test_each_driver_refuses_a_stray_commit_and_limits_idle_time(flow):
     stack, show, seen = flow.stack, "show idle_in_transaction_session_timeout", []
 
@@ -248,16 +246,16 @@ async def test_each_driver_refuses_a_stray_commit_and_limits_idle_time(flow):
         assert await stack.execute(connection, show) == "0"
 
 
-@using("psycopg", worlds=["cluster"])
+@using("psycopg")
 async def test_what_the_cluster_refuses(flow):
     def leak(step):
         with flow.stack.connect("orders") as connection:
             older = connection.execute("select")
-            with step.at("orders", nullcontext(connection)):
+            with stacks.borrowed(step, "orders", connection):
                 older.execute(f"rollback; insert into t values ({next(servers.numbers)}); commit")
 
     def no_database(step):
-        with step.at("keys", nullcontext()):
+        with Triumvir(databases={"keys": flow.stack.pools["orders"]}).begin() as joined, joined.at("keys"):
             pass
 
     cases = [

@@ -49,7 +49,7 @@ def rows(shop):
     return shop.query("stock", "select in_stock from items where name <> 'book' order by 1")
 
 
-@pytest.mark.parametrize("form", ["session", "connection", "bound", "passed", "psycopg"])
+@pytest.mark.parametrize("form", ["session", "connection", "bound", "psycopg"])
 def test_a_savepoint_takes_back_what_was_added_in_it(shop, engines, form):
     def add(number):
         client.saga(KINDS["order"]).start(number)
@@ -59,8 +59,8 @@ def test_a_savepoint_takes_back_what_was_added_in_it(shop, engines, form):
 
     engine, called = engines["orders"], []
     source = {"session": sessionmaker(engine), "psycopg": lambda: psycopg.connect(dbname="orders")}.get(form, engine)
-    client, passed = Triumvir(databases={"orders": source}), [Session(engine)] * (form == "passed")
-    with client.begin() as transaction, transaction.at("orders", *passed) as handle:
+    client = Triumvir(databases={"orders": source})
+    with client.begin() as transaction, transaction.at("orders") as handle:
         own = Session(handle) if form == "bound" else handle
         savepoint = own.transaction if form == "psycopg" else own.begin_nested
         for kept in 1, 2:

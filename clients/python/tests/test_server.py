@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 
 import psycopg
@@ -23,7 +23,6 @@ from test_contract import Order, OutOfStock, having
 
 from triumvir import AlreadyDone, AsyncTriumvir, NotPrepared, Refused, Triumvir, Unavailable
 from triumvir.django import atomic, client
-from triumvir.steps import run
 from triumvir.testing import TestServer
 
 SERIALIZABLE = "set transaction isolation level serializable"
@@ -76,11 +75,6 @@ def test_a_client_follows_each_server_and_keeps_no_connection_to_the_last():
     assert os.environ == before
     with pytest.raises(RuntimeError, match="nonsense"), TestServer({"keys": "nonsense"}):
         pass
-
-
-def test_the_fake_refuses_what_is_newer(triumvir_fake):
-    with pytest.raises(NotImplementedError, match="triumvir_server"):
-        run(Triumvir()._sagas.markers(11))
 
 
 @asynccontextmanager
@@ -158,8 +152,7 @@ def test_steps_are_savepoints_in_the_transaction_of_the_test(stack, triumvir_ser
 
 
 @having([one for one in stacks.REGISTERED if isinstance(one, stacks.Alchemy)][:1])
-@pytest.mark.parametrize("is_passed", [False, True])
-def test_a_session_joins_an_external_transaction(stack, triumvir_server, is_passed):
+def test_a_session_joins_an_external_transaction(stack, triumvir_server):
     def insert(session, number):
         session.execute(sqlalchemy.text(f"insert into t values ({number})"))
 
@@ -172,7 +165,7 @@ def test_a_session_joins_an_external_transaction(stack, triumvir_server, is_pass
         insert(session, own)
         for number in kept, failed:
             with suppress(OutOfStock), triumvir.begin() as transaction:
-                with transaction.at("orders", *[sessions()] * is_passed) as orders:
+                with transaction.at("orders") as orders:
                     insert(orders, number)
                     orders.commit()
                 if number == failed:
@@ -271,7 +264,7 @@ def test_a_worker_that_outlives_the_transaction_of_the_test_commits_nothing(stac
     stack.run(main())
 
 
-@having([*stacks.REGISTERED, *stacks.DRIVERS])
+@having(stacks.DRIVERS)
 def test_blocks_of_any_form_choose_a_level_under_the_transaction_of_the_test(stack, triumvir_server):
     async def program(transaction):
         for database, isolation in zip(DATABASES, [None, "serializable"]):
@@ -294,14 +287,13 @@ def test_blocks_of_any_form_choose_a_level_under_the_transaction_of_the_test(sta
 
 
 @having([one for one in stacks.REGISTERED if getattr(one, "with_session", False)])
-@pytest.mark.parametrize("passed", ["nothing", "reader", "new"])
-def test_a_session_that_has_only_read_takes_no_transaction_back(stack, triumvir_server, passed):
+def test_a_session_that_has_only_read_takes_no_transaction_back(stack, triumvir_server):
     kind, first = AsyncSession if stack.is_async else Session, next(numbers)
     count = f"select count(*) from t where n between {first} and {first + 9}"
 
-    async def write(*given):
+    async def write():
         async with entered(stack.client.begin(), stack.is_async) as transaction:
-            async with entered(transaction.at("orders", *given), stack.is_async) as orders:
+            async with entered(transaction.at("orders"), stack.is_async) as orders:
                 await stack.write(orders, next(numbers))
 
     async def main():
@@ -311,19 +303,11 @@ def test_a_session_that_has_only_read_takes_no_transaction_back(stack, triumvir_
             async with entered(kind(connection, join_transaction_mode="create_savepoint"), stack.is_async) as reader:
                 for before in range(2):
                     assert await stack.execute(reader, count) == before
-                    await write(
-                        *{
-                            "nothing": [],
-                            "reader": [entered(nullcontext(reader)) if stack.is_async else nullcontext(reader)],
-                            "new": [kind(connection)],
-                        }[passed]
-                    )
+                    await write()
                 await stack.write(reader, first)
             assert await stack.execute(connection, count) == 2
-            elsewhere = stack.source("orders")
-            assert await stack.execute(elsewhere, count) == 0
-            with pytest.raises(TypeError, match="another connection"):
-                await write(elsewhere)
+            async with stack.alone("orders") as elsewhere:
+                assert await stack.execute(elsewhere, count) == 0
             await done(connection.rollback())
             with pytest.raises(NotPrepared, match="has ended"):
                 await write()

@@ -54,14 +54,6 @@ def test_after_commit_follows_the_decision(shop, engines, listen, is_bound, worl
     assert seen == [(1, [1, 2]), (2, [1, 2]), "hook"]
 
 
-def test_after_commit_of_a_passed_session_follows_the_decision(shop, engines):  # noqa: F811
-    seen, maker = [], sessionmaker(engines["orders"])
-    collecting(maker, lambda order: seen.append((order.number, shop.orders())))
-    with Triumvir().begin() as transaction, transaction.at("orders", maker.begin()) as session:
-        session.add(Order(number=1, item="book"))
-    assert seen == [(1, [1])]
-
-
 def test_after_commit_can_await(shop):
     async def tell(order):
         await asyncio.sleep(0)

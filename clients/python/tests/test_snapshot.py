@@ -1,20 +1,16 @@
-"""LOCK TABLE on a passed connection, after statements that the package cannot see. test_registered.py has the rest."""
+"""LOCK TABLE on a connection of Django, after statements that the package cannot see."""
 
-import asyncio
-import io
-from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 
-import asyncpg
 import psycopg
 import psycopg2.extras
 import pytest
 import servers
-import sqlalchemy
 import stacks
 from servers import numbers
-from test_contract import Order, having
+from test_contract import having
 
-from triumvir import AsyncTriumvir, NotPrepared, Triumvir
+from triumvir import NotPrepared, Triumvir
 from triumvir.borrowed.snapshot import warned
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
@@ -33,7 +29,7 @@ def first_warning():
 @contextmanager
 def block(orders, **options):
     with closing(orders), Triumvir().begin() as transaction:
-        with transaction.at("orders", nullcontext(orders), isolation="repeatable read", **options):
+        with stacks.borrowed(transaction, "orders", orders, isolation="repeatable read", **options):
             yield
 
 
@@ -98,80 +94,14 @@ def test_an_unseen_setting_before_an_inner_transaction_is_kept():
         assert value(orders, "show shop.tenant") == "ann"
 
 
-RAW = ("sqlalchemy-psycopg-session", "sqlalchemy-psycopg2-connection", "django", "django-earlier")
-
-
-@having([stack for stack in stacks.ALL if stack.name in RAW])
-def test_a_setting_on_the_driver_below_a_library_is_kept(stack):
-    async def program(transaction):
-        async with stack.alone("orders") if is_django else stack.at(transaction, "orders", **options) as orders:
-            driver = orders.connection() if getattr(stack, "with_session", False) else orders
-            cursor = old if is_django else driver.connection.cursor()
-            cursor.execute("set local shop.tenant = 'ann'")
-            await stack.execute(orders, LOCK)
-            return await stack.execute(orders, "show shop.tenant")
-
-    options, is_django = {"isolation": "repeatable read"}, stack in stacks.DJANGO
-    old = is_django and stacks.connections["orders"].cursor().cursor
-    with stacks.triumvir.django.atomic("orders", **options) if is_django else nullcontext():
-        assert (stacks.at_once(program(None)) if is_django else Order(stack).place(program)) == "ann"
-
-
-TENANT = "set local app.tenant = 'ann'"
-BELOW_ALCHEMY = [stack for stack in stacks.DRIVERS if stack.name == "sqlalchemy-asyncpg-session-async"]
-
-
-@having(BELOW_ALCHEMY)
-@pytest.mark.parametrize("how", ["driver", "prepared", "raw cursor"])
-def test_a_setting_on_asyncpg_below_sqlalchemy_is_kept(stack, how, caplog):
-    async def program(transaction):
-        async with stack.at(transaction, "orders", isolation="repeatable read") as orders:
-            pooled = await (await orders.connection()).get_raw_connection()
-            if how == "driver":
-                await pooled.driver_connection.execute(TENANT)
-            elif how == "prepared":
-                await (await pooled.driver_connection.prepare(TENANT)).fetch()
-            else:
-                await orders.run_sync(lambda _: pooled.cursor().execute(TENANT))
-            await stack.execute(orders, LOCK)
-            return await stack.execute(orders, "show app.tenant")
-
-    assert Order(stack).place(program) == "ann"
-    assert WARNING in caplog.text
-
-
-@having(BELOW_ALCHEMY)
-def test_asyncpg_below_sqlalchemy_is_not_refused_after_an_unseen_query(stack, caplog):
-    async def program(transaction):
-        once = ("snapshot", str(order.number))
-        async with stack.at(transaction, "orders", isolation="repeatable read", once=once) as orders:
-            await orders.run_sync(lambda session: value(session.connection().connection, "select 1"))
-            await stack.execute(orders, LOCK)
-            await stack.execute(orders, f"insert into t select {order.number} from (select count(*) from t) counted")
-
-    order = Order(stack)
-    order.place(program)
-    assert is_committed(order.number)
-    assert WARNING in caplog.text
-
-
-@having([stack for stack in stacks.DRIVERS if stack.name == "sqlalchemy-psycopg2-connection"])
-@pytest.mark.parametrize("event", ["begin", "before_cursor_execute", "after_cursor_execute", "do_execute"])
-def test_a_setting_from_a_listener_of_sqlalchemy_is_kept(stack, event, caplog):
-    def set_tenant(source, *_):
-        value(source.connection, TENANT)
-
-    async def program(transaction):
-        async with stack.at(transaction, "orders", isolation="repeatable read") as orders:
-            await stack.execute(orders, LOCK)
-            return await stack.execute(orders, "show app.tenant")
-
-    engine = stack.engines["orders"]
-    # The first connection has statements of its own.
-    engine.connect().close()
-    sqlalchemy.event.listen(engine, event, set_tenant, once=True)
-    assert Order(stack).place(program) == "ann"
-    assert WARNING in caplog.text
+@having(stacks.DJANGO)
+def test_a_setting_on_the_driver_below_django_is_kept(stack):
+    orders = stacks.connections["orders"]
+    old = orders.cursor().cursor
+    with stacks.triumvir.django.atomic("orders", isolation="repeatable read"):
+        old.execute("set local shop.tenant = 'ann'")
+        value(orders, LOCK)
+        assert value(orders, "show shop.tenant") == "ann"
 
 
 @pytest.mark.parametrize("where", ["pipeline", "once", "one text"])
@@ -198,33 +128,6 @@ def test_a_setting_in_a_pipeline_before_the_lock_is_kept(caplog):
         orders.execute(LOCK)
         orders.execute("select from t")
         assert value(orders, "show shop.tenant") == "ann"
-    assert WARNING in caplog.text
-
-
-@pytest.mark.parametrize("unseen", ["prepared", "cursor", "copy"])
-def test_asyncpg_is_not_refused_after_a_statement_that_its_logger_misses(unseen, caplog):
-    async def place():
-        orders = await asyncpg.connect(database="orders")
-        prepared = await orders.prepare("select 1")
-        async with AsyncTriumvir().begin() as transaction:
-            async with transaction.at("orders", lent(orders), isolation="repeatable read"):
-                if unseen == "prepared":
-                    await prepared.fetch()
-                elif unseen == "cursor":
-                    await (await orders.cursor("select 1")).fetch(1)
-                else:
-                    await orders.copy_from_query("select 1", output=io.BytesIO())
-                await orders.execute(LOCK)
-                await orders.execute("insert into t select $1::int from (select count(*) from t) counted", number)
-        await orders.close()
-
-    @asynccontextmanager
-    async def lent(orders):
-        yield orders
-
-    number = next(numbers)
-    asyncio.run(place())
-    assert is_committed(number)
     assert WARNING in caplog.text
 
 

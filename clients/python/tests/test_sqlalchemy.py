@@ -1,16 +1,15 @@
 """`Triumvir` with SQLAlchemy."""
 
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 
 import pytest
 from sqlalchemy import create_engine, text, update
 from sqlalchemy.exc import IntegrityError
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
 
 from triumvir import Conflict, NotPrepared, Triumvir
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
-triumvir = Triumvir()
 
 
 class Base(DeclarativeBase):
@@ -34,13 +33,14 @@ class Item(Base):
 def test_sessions_and_connections(shop, driver, isolation):
     orders_engine = create_engine(f"postgresql+{driver}:///orders", isolation_level=isolation)
     stock_engine = create_engine(f"postgresql+{driver}:///stock", isolation_level=isolation)
+    triumvir = Triumvir(databases={"orders": sessionmaker(orders_engine), "stock": sessionmaker(stock_engine)})
 
     @triumvir.transaction
     def place_order(transaction, number):
         # A new object is written at the end of the block, without a call of `flush`.
-        with transaction.at("orders", Session(orders_engine)) as orders:
+        with transaction.at("orders") as orders:
             orders.add(Order(number=number, item="book"))
-        with transaction.at("stock", Session(stock_engine)) as stock:
+        with transaction.at("stock") as stock:
             stock.execute(update(Item).values(in_stock=Item.in_stock - 1))
         if number == 3:
             raise LookupError
@@ -49,7 +49,7 @@ def test_sessions_and_connections(shop, driver, isolation):
     place_order(2)
     with pytest.raises(LookupError):
         place_order(3)
-    with triumvir.begin() as transaction, transaction.at("stock", stock_engine.connect()) as connection:
+    with Triumvir(databases={"stock": stock_engine}).begin() as transaction, transaction.at("stock") as connection:
         connection.execute(text("update items set in_stock = in_stock + 1"))
     assert (shop.orders(), shop.books()) == ([1, 2], 9)
     orders_engine.dispose()
@@ -64,66 +64,12 @@ def engines():
         engine.dispose()
 
 
-@pytest.mark.parametrize("form", [Session, lambda engine: sessionmaker(engine).begin(), None])
-def test_an_object_of_an_attempt_that_was_rolled_back_is_refused(shop, engines, form):
-    order, failures = Order(number=1, item="book"), [Conflict("a lock")]
-
-    def place_order(transaction):
-        with transaction.at("orders", form(engines["orders"]) if form else nullcontext(kept)) as orders:
-            orders.add(order)
-        with transaction.at("stock", engines["stock"].connect()) as stock, stock.begin():
-            stock.execute(update(Item).values(in_stock=Item.in_stock - 1))
-        if failures:
-            raise failures.pop()
-
-    with Session(engines["orders"]) as kept, pytest.raises(NotPrepared, match="Create or load it inside"):
-        triumvir.transact(place_order)
-    assert (shop.orders(), shop.books()) == ([], 10)
-
-
-def test_a_session_that_stays_open_reads_again(shop, engines):
-    failures = [Conflict("a lock")]
-
-    @triumvir.transaction
-    def take(transaction):
-        with transaction.at("stock", nullcontext(session)):
-            book.in_stock -= 1
-        if failures:
-            raise failures.pop()
-
-    with Session(engines["stock"]) as session:
-        book = session.get(Item, "book")
-        take()
-        assert shop.query("stock", "update items set in_stock = in_stock - 4 returning in_stock") == [5]
-        take()
-    assert shop.books() == 4
-
-
-def test_the_commit_of_a_session_expires_its_objects(shop, engines):
-    with triumvir.begin() as transaction, transaction.at("stock", Session(engines["stock"])) as stock:
+def test_the_commit_of_a_session_expires_its_objects(shop, registered):
+    with registered.begin() as transaction, transaction.at("stock") as stock:
         book = stock.get(Item, "book")
         stock.execute(text("update items set in_stock = 1"))
         stock.commit()
         assert book.in_stock == 1
-
-
-def test_a_retry_does_not_drop_an_object_that_was_added_before_it(shop, engines):
-    failures = [Conflict("a lock")]
-
-    @triumvir.transaction
-    def place_order(transaction):
-        with transaction.at("orders", nullcontext(session)):
-            pass
-        with transaction.at("stock", engines["stock"].connect()) as stock:
-            stock.execute(update(Item).values(in_stock=Item.in_stock - 1))
-        if failures:
-            raise failures.pop()
-
-    with Session(engines["orders"]) as session:
-        session.add(Order(number=1, item="book"))
-        with pytest.raises(NotPrepared, match="Move them into the block"):
-            place_order()
-    assert (shop.orders(), shop.books()) == ([], 10)
 
 
 @pytest.fixture

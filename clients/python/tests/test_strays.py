@@ -80,16 +80,17 @@ def inserting(client, name="stock"):
 
 def test_only_a_local_step_needs_no_right_on_the_table_of_branches(narrow):
     def work(transaction):
-        with transaction.at("stock", connection):
+        with transaction.at("stock"):
             pytest.fail("the connection has passed")
 
     before, connection = count("stock"), narrow()
     # The step and the transaction get the same session.
     close, connection.close = connection.close, lambda: None
-    assert first_error(inserting(Triumvir(databases={"stock": lambda: connection}))) is None
+    client = Triumvir(databases={"stock": lambda: connection})
+    assert first_error(inserting(client)) is None
     assert count("stock") == before + 1
     with pytest.raises(NotPrepared, match="the server hides the table"):
-        Triumvir().transact(work)
+        client.transact(work)
     close()
     assert "another database" in (first_error(inserting(Triumvir(databases={"orders": narrow}), "orders")) or "")
 

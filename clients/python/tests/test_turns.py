@@ -103,7 +103,7 @@ def test_a_call_keeps_its_place_and_a_jam_holds_up_only_the_same_work(triumvir_c
         assert [asked.get("blocked") for _, asked in taken[3:]] == [None]
 
 
-@having(stacks.DJANGO[:1])
+@having(stacks.DJANGO)
 def test_django_reports_where_it_has_waited_and_tells_functions_apart(stack, monkeypatch):
     def turn(_, id, participants=(), wait=0, blocked=None):
         reports.extend([blocked] * bool(participants))

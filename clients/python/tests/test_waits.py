@@ -120,13 +120,11 @@ def without_cache(name):
     return asyncpg.connect(database=name, statement_cache_size=0)
 
 
-ASYNCPG = stacks.Asyncpg("asyncpg", without_cache).registered()
+ASYNCPG = stacks.Asyncpg("asyncpg", without_cache)
 
 
 @with_postgres
-@having(
-    [*(one for one in stacks.REGISTERED if "asyncpg" not in one.name), ASYNCPG, stacks.DRIVERS[0], *stacks.DJANGO[:1]]
-)
+@having([*(one for one in stacks.REGISTERED if "asyncpg" not in one.name), ASYNCPG, *stacks.DJANGO])
 def test_eight_callers_share_three_connections_of_a_pooler(pooler, stack):
     rows = [next(numbers) for _ in range(8)]
     assert in_both_orders(stack, 8, 6, lambda caller, _: f"insert into t values ({rows[caller]})") > 8
@@ -179,7 +177,7 @@ def test_a_block_sets_the_isolation_attribute_behind_a_pooler(pooler, stack):
 
 
 @with_postgres
-@having([stacks.DRIVERS[0], *stacks.REGISTERED[:5:4]])
+@having([*stacks.BORROWED[:1], *stacks.REGISTERED[:5:4]])
 def test_the_bound_hands_nothing_to_another_thread(pooler, stack):
     async def program(transaction):
         with mock.patch.object(background, "submit", wraps=background.submit) as submit:
@@ -189,7 +187,7 @@ def test_the_bound_hands_nothing_to_another_thread(pooler, stack):
     assert 0 in [stack.run(stack.transact(program)) for _ in range(5)]
 
 
-@having([stacks.REGISTERED[1], *stacks.DJANGO[:1]])
+@having([stacks.REGISTERED[1], *stacks.DJANGO])
 def test_transfers_in_both_directions_all_succeed(stack):
     for database in DATABASES:
         servers.query(database, "drop table if exists account")

@@ -49,7 +49,7 @@ class Shop:
             "PGPORT": postgres,
             "PGUSER": "shop",
             "NATS_URL": f"nats://127.0.0.1:{events}",
-            "REPLICAS": ",".join(http),
+            "TRIUMVIR_REPLICAS": ",".join(http),
             "TRIUMVIR_SECRET": "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode(),
             "PYTHONPATH": f"{EXAMPLES / 'client'}:{os.environ.get('PYTHONPATH', '')}",
         }
@@ -99,7 +99,7 @@ class Shop:
     def wait_for_cluster(self) -> None:
         """Waits until the cluster knows all participants. Before, it would refuse orders."""
         known = json.dumps({"participants": ["orders", "payments", "events"]}).encode()
-        replica = self.environment["REPLICAS"].split(",")[0]
+        replica = self.environment["TRIUMVIR_REPLICAS"].split(",")[0]
         request = urllib.request.Request(
             f"http://{replica}/v1/transactions", known, {"content-type": "application/json"}
         )

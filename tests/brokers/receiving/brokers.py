@@ -1,7 +1,5 @@
 """Each broker with its usual client. `consume` acknowledges a message when `handle` returns, unless that raises."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 python kills.py BROKER ADDRESS
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -1,7 +1,5 @@
 """Says what the contract allows a program to do, without running it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from programs import FAILING, Body, Op

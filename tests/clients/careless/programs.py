@@ -1,7 +1,5 @@
 """Makes random programs. A seed repeats them. run.py describes their operations."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Iterator
 from typing import Any

@@ -23,8 +23,6 @@ A BODY is a list of ops. An error ends it, and travels upwards. A row has the nu
     late      inserts `n` through the handle of the block that has ended last
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

@@ -22,16 +22,18 @@ def test_a_method_gets_its_instance_before_the_transaction(triumvir_fake):
     assert list(inspect.signature(shop.place).parameters) == ["count"]
 
 
-def test_a_step_runs(triumvir_fake):
+def test_a_step_is_declared():
     order = Triumvir().saga("order")
 
     @order.step
     def reserve(step: Step):
         pass
 
-    saga = order.start(1)
-    triumvir_fake.work(order)
-    assert saga.wait(0) == "done"
+    assert list(order._plan.steps) == ["reserve"]
+
+
+def test_the_signatures_of_the_package_can_be_evaluated():
+    assert inspect.signature(Triumvir.saga).return_annotation.__name__ == "Saga"
 
 
 def test_a_value_gets_the_type_of_an_alias():

@@ -55,7 +55,7 @@ class Script:
         return f"{9 - int(name[3:]):03}"
 
     def describe(self, name):
-        known = {"name": name, "kind": self.kinds[name], "prepare": "yes"}
+        known = {"name": name, "kind": self.kinds[name], "first": ["BEGIN"]}
         if answer := self.answers.get(f"offer {name[3:]}"):
             return {**known, "not_carried": "it has a standby"} if answer == "lacks" else known
         offer = {step: [f"{step} {{txn}} of {{voters}}"] for step in ("vote", "commit")}
@@ -204,12 +204,6 @@ def test_the_client_follows_the_case(case, transact):
     for asked in script.requests:
         assert bool(asked.get("not_carried")) != asked.get("carried", {}).get("proved", False)
         assert "carried" not in asked or asked["carried"]["locks"] == ",".join(script.kinds)
-
-
-def test_an_earlier_cluster_gets_no_new_field():
-    script = Script(["postgres", "mariadb"], {"offer 0": "absent", "offer 1": "absent"})
-    with_threads(script)
-    assert [set(asked) for asked in script.requests] == [{"parts", "first_attempt"}]
 
 
 @pytest.mark.parametrize("transact", [with_threads, with_asyncio])

@@ -22,11 +22,18 @@ def orders(tmp_path):
     return path
 
 
-@triumvir.transaction
-def place_order(transaction, path, number):
-    with transaction.at("orders", sqlite3.connect(path)) as orders:
+def client_for(path):
+    return Triumvir(databases={"orders": lambda: sqlite3.connect(path), "stock": MagicMock()})
+
+
+def place_order(path, number):
+    client_for(path).transact(write_order, number)
+
+
+def write_order(transaction, number):
+    with transaction.at("orders") as orders:
         orders.execute("insert into placed values (?)", [number])
-    with transaction.at("stock", MagicMock()) as stock:
+    with transaction.at("stock") as stock:
         stock.execute("update items …")
     transaction.add("events", publish=[{"to": "orders.created", "data": number}])
 
@@ -77,12 +84,11 @@ def test_the_work_is_done_again_as_with_a_cluster(orders, triumvir_fake):
 
 
 def test_asyncio(triumvir_fake):
-    client = AsyncTriumvir()
     connection = AsyncMock()
-    connection.__aenter__.return_value = connection
+    client = AsyncTriumvir(databases={"orders": connection})
 
     async def work(transaction):
-        async with transaction.at("orders", connection) as orders:
+        async with transaction.at("orders") as orders:
             await orders.execute("insert …")
 
     triumvir_fake.fail("commit", Conflict("a lock"))
@@ -92,10 +98,9 @@ def test_asyncio(triumvir_fake):
 
 
 @pytest.mark.parametrize("method", ["commit", "rollback"])
-@pytest.mark.parametrize("connect", [sqlite3.connect, lambda path: MagicMock()])
-def test_the_end_of_a_transaction_in_a_block_is_refused(orders, triumvir_fake, method, connect):
-    with pytest.raises(NotPrepared, match=f"(?i){method}"), triumvir.begin() as transaction:
-        with transaction.at("orders", connect(orders)) as connection:
+def test_the_end_of_a_transaction_in_a_block_is_refused(orders, triumvir_fake, method):
+    with pytest.raises(NotPrepared, match=f"(?i){method}"), client_for(orders).begin() as transaction:
+        with transaction.at("orders") as connection:
             connection.execute("insert into placed values (1)")
             getattr(connection, method)()
             connection.execute("insert into placed values (2)")
@@ -109,7 +114,7 @@ def test_the_end_of_a_transaction_in_a_block_is_refused(orders, triumvir_fake, m
         ({"publish": [{"to": "a", "dta": 1}]}, Refused),
         ({"publish": {"to": "a", "data": 1}}, Refused),
         ({"publish": [{"to": "a"}]}, Refused),
-        ({"publish": [{"to": "a", "data": None, "key": "k", "tombstone": True}]}, Refused),
+        ({"publish": [{"to": "a", "data": 1, "key": "k", "tombstone": True}]}, Refused),
         ({"publish": [{"to": "a", "tombstone": True}]}, Refused),
         ({"publish": [{"to": "a", "base64": "*"}]}, Refused),
         ({"publish": [{"to": "a", "data": 1, "key": 42}]}, Refused),
@@ -145,14 +150,16 @@ def test_a_message_can_have_bytes(triumvir_fake):
 
 
 def test_a_message_counts_only_when_its_transaction_has_committed(triumvir_fake):
+    triumvir = Triumvir(databases={"orders": MagicMock()})
+
     def receive(transaction):
-        with transaction.at("orders", MagicMock(), once=("shipper", 1)):
+        with transaction.at("orders", once=("shipper", 1)):
             pass
 
     with pytest.raises(Conflict, match="still works"), triumvir.begin() as transaction:
         receive(transaction)
         with triumvir.independent():
-            Triumvir(patience=0).transact(receive)
+            Triumvir(databases={"orders": MagicMock()}, patience=0).transact(receive)
     triumvir_fake.fail("commit", Conflict("a lock"))
     triumvir_fake.fail("answer", Unknown("no answer"))
     with pytest.raises(Unknown) as raised:
@@ -164,7 +171,7 @@ def test_a_message_counts_only_when_its_transaction_has_committed(triumvir_fake)
 
 def test_a_service_can_join(orders, triumvir_fake):
     def insert(txn, number):
-        with triumvir.join(txn).at("orders", sqlite3.connect(orders)) as connection:
+        with client_for(orders).join(txn).at("orders") as connection:
             connection.execute("insert into placed values (?)", [number])
 
     with pytest.raises(Refused, match="lacks add"), triumvir.begin() as transaction:
@@ -198,14 +205,29 @@ def test_registered_databases(orders, triumvir_fake, library, fails):
     assert (placed(orders), stock.commit.call_count) == (([], 0) if fails else ([1, 2], 1))
 
 
-def test_none_is_not_published_silently(triumvir_fake, caplog):
-    def publish(transaction):
+def test_none_is_not_published(triumvir_fake):
+    with pytest.raises(TypeError, match="`data` is None"), triumvir.begin() as transaction:
         transaction.add("events", publish=[{"to": "a", "data": None}])
 
-    triumvir.transact(publish)
-    assert "`data` is None" in caplog.text
-    with pytest.raises(TypeError, match="`data` is None"):
-        Triumvir(databases={"orders": MagicMock()}).transact(publish)
+
+def test_sagas_are_recorded_with_their_transaction(triumvir_fake):
+    def work(transaction):
+        order.start(2, {"item": "book"})
+        order.signal_or_start(3, "add", 5, input="new", transaction=transaction)
+
+    order = triumvir.saga("order")
+    order.start(1).signal("paid", 20)
+    triumvir_fake.fail("commit", Conflict("a lock"))
+    triumvir.transact(work)
+    assert triumvir_fake.started == [("order/1", None), ("order/2", {"item": "book"}), ("order/3", "new")]
+    assert triumvir_fake.signals == [("order/1", "paid", 20), ("order/3", "add", 5)]
+
+
+def test_all_else_about_sagas_needs_the_test_server(triumvir_fake):
+    order = triumvir.saga("order")
+    for use in order.start(1).describe, order.find, lambda: order.schedule("daily", "0 0 * * *"):
+        with pytest.raises(NotImplementedError, match="triumvir_server"):
+            use()
 
 
 def test_a_missing_table_is_not_retried(tmp_path, triumvir_fake, caplog):

@@ -1,15 +1,15 @@
 """The outbox with SQLite and mocks."""
 
 import enum
+import json
 import sqlite3
 from contextlib import suppress
 from datetime import date, datetime, timedelta, timezone
-from unittest import mock
 
 import pytest
 from libraries import need
 
-from triumvir import Outbox, Refused, Triumvir
+from triumvir import Outbox
 
 MESSAGE = {"to": "orders", "data": 1}
 
@@ -19,6 +19,12 @@ def lite():
     connection = sqlite3.connect(":memory:")
     connection.execute("create table triumvir_outbox (id integer primary key, at text, part text)")
     return connection
+
+
+def rows(connection):
+    return [
+        (at, json.loads(part)) for at, part in connection.execute("select at, part from triumvir_outbox order by id")
+    ]
 
 
 def test_a_session_takes_its_locks_before_the_row():
@@ -82,18 +88,17 @@ def test_what_could_never_be_delivered_is_refused_at_once(lite):
     assert lite.execute("select at from triumvir_outbox").fetchall() == [("events",)]
 
 
-def test_messages_carry_the_current_span(triumvir_fake):
-    outbox, own = Outbox(mock.Mock()), {**MESSAGE, "headers": {"traceparent": "own"}}
+def test_messages_carry_the_current_span(lite):
+    outbox, own = Outbox(lite), {**MESSAGE, "headers": {"traceparent": "own"}}
     with need("opentelemetry.sdk.trace").TracerProvider().get_tracer("shop").start_as_current_span("request") as span:
         outbox.publish("events", MESSAGE, own)
-    [(_, part)] = triumvir_fake.relay(outbox)
+    [(_, part)] = rows(lite)
     assert f"-{span.context.trace_id:032x}-{span.context.span_id:016x}-" in part["publish"][0]["headers"]["traceparent"]
     assert (part["publish"][1], list(MESSAGE)) == (own, ["to", "data"])
 
 
-def test_the_fake_relays_what_is_committed(triumvir_fake, lite):
-    fake, outbox, order = triumvir_fake, Outbox(lite), Triumvir().saga("order")
-    order.wait("paid")
+def test_rows_commit_with_their_transaction(lite):
+    outbox = Outbox(lite)
     with suppress(LookupError), lite:
         outbox.start("order", 1)
         raise LookupError
@@ -101,25 +106,19 @@ def test_the_fake_relays_what_is_committed(triumvir_fake, lite):
         outbox.start("order", 2, {"item": "book"})
         outbox.signal("order", 2, "paid", 20)
         outbox.publish("events", MESSAGE)
-    assert fake.relay(outbox)[1:] == [
+    assert rows(lite) == [
+        ("saga.order", {"start": {"key": "2", "input": {"item": "book"}}}),
         ("saga.order", {"signal": {"key": "2", "name": "paid", "value": 20}}),
         ("events", {"publish": [MESSAGE]}),
     ]
-    fake.work(order)
-    found = order.handle(2).describe()
-    assert (found.state, found.input, found.results, fake.relay(outbox)) == ("done", {"item": "book"}, {"paid": 20}, [])
-    outbox.signal("order", 1, "paid")
-    with pytest.raises(Refused, match="TV0063"):
-        fake.relay(outbox)
 
 
-@pytest.mark.parametrize("is_mock", [False, True])
-def test_the_fake_relays_no_row_before_its_time(triumvir_fake, lite, is_mock):
+def test_a_row_has_its_time(lite):
     lite.execute("alter table triumvir_outbox add column not_before text")
-    outbox, now = Outbox(mock.Mock() if is_mock else lite), datetime.now(timezone(timedelta(hours=-9)))
-    outbox.publish("later", MESSAGE, not_before=now + timedelta(hours=2))
-    outbox.publish("past", MESSAGE, not_before=datetime.min.replace(tzinfo=now.tzinfo))
+    outbox, zone = Outbox(lite), timezone(timedelta(hours=-9))
+    outbox.publish("later", MESSAGE, not_before=datetime(2030, 1, 1, tzinfo=zone))
+    outbox.publish("past", MESSAGE, not_before=datetime.min.replace(tzinfo=zone))
     outbox.publish("now", MESSAGE)
-    for expected in ["past", "now"], [], ["later"], []:
-        assert [at for at, _ in triumvir_fake.relay(outbox)] == expected
-        triumvir_fake.advance(timedelta(minutes=61))
+    query = "select at from triumvir_outbox where coalesce(not_before, '') < ?"
+    assert lite.execute(query, ["2030-01-01 08:59"]).fetchall() == [("past",), ("now",)]
+    assert len(lite.execute(query, ["2030-01-01 09:01"]).fetchall()) == 3

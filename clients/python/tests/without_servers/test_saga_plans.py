@@ -1,64 +1,12 @@
-"""Declarations of sagas, and how the fake runs them."""
+"""Declarations of sagas."""
 
-import asyncio
 import datetime
-import sqlite3
-from contextlib import nullcontext
 
 import pytest
 
-from triumvir import AsyncTriumvir, Conflict, Later, Refused, Triumvir, Unknown
+from triumvir import AsyncTriumvir, Later, Triumvir
 
-HOUR, DAY = datetime.timedelta(hours=1), datetime.timedelta(days=1)
-
-
-def fail(error):
-    raise error
-
-
-def test_the_fake_runs_steps_in_the_test_and_advances_the_time(triumvir_fake):
-    fake, order, database = triumvir_fake, Triumvir().saga("order"), sqlite3.connect(":memory:")
-    database.execute("create table t (n)")
-
-    @order.step
-    def reserve(step):
-        with step.at("orders", nullcontext(database)):
-            database.execute("insert into t values (1)")
-
-    order.wait("first", within=DAY, otherwise=1)
-    order.wait("second", within=DAY, otherwise=2)
-    order.call(name="charge")(lambda call: fail(OSError()))
-    saga = order.start(1)
-    for step, error, state in ("commit", Conflict("a lock"), "running"), ("answer", Unknown("lost"), "waiting"):
-        fake.fail(step, error)
-        fake.advance(0.1)
-        fake.work(order)
-        assert saga.describe().state == state
-    fake.advance(2 * DAY)
-    fake.work(order)
-    assert (saga.cancel().state, saga.describe().step) == ("running", "charge")
-    fake.advance(DAY / 2)
-    assert "12 hours" in saga.describe().stuck
-    assert database.execute("select n from t").fetchall() == [(1,)]
-
-
-def test_the_fake_runs_coroutines(triumvir_fake):
-    order = AsyncTriumvir().saga("order")
-
-    @order.step
-    async def reserve(step):
-        async def refuse():
-            raise Refused("sold out")
-
-        async with asyncio.TaskGroup() as group:
-            group.create_task(refuse())
-
-    async def test():
-        saga = await order.start(1)
-        await triumvir_fake.work(order)
-        assert await saga.wait(0) == "undone"
-
-    asyncio.run(test())
+DAY = datetime.timedelta(days=1)
 
 
 def test_wrong_declarations_are_refused_at_once(triumvir_fake):
@@ -129,52 +77,3 @@ def test_wrong_declarations_and_values_are_refused_at_once(triumvir_fake):
     }.items():
         with pytest.raises((TypeError, ValueError), match=text):
             wrong()
-
-
-def test_only_a_plan_without_new_fields_suits_older_replicas():
-    def suits(declare=lambda order: None, **options):
-        order = Triumvir().saga("order", DAY, **options)
-        order.call(name="a", timeout=1, pivot=True)(print).undo(print)
-        order.wait("b", within=1, otherwise=None)
-        declare(order)
-        return order._plan.suits_older_replicas()
-
-    assert suits() and not any([suits(history="archive"), suits(at_once=1), suits(per_second=1)])
-    assert not suits(lambda order: order.join("c"))
-    assert not suits(lambda order: order.wait("c", signals=["d"]))
-    assert not suits(lambda order: order.wait("c", otherwise=None))
-    assert not suits(lambda order: order.call(name="c", at_once=1)(print))
-
-
-def test_the_fake_stands_in_for_other_services_and_skips_the_pauses_of_a_policy(triumvir_fake):
-    database = sqlite3.connect(":memory:")
-    database.execute("create table t (n)")
-    order, calls = Triumvir(databases={"stock": lambda: nullcontext(database)}).saga("order", version=1), []
-
-    @order.local("stock")
-    def reserve(step, stock):
-        stock.execute("insert into t values (1)")
-
-    reserve.undo(lambda step, stock: stock.execute("insert into t values (-1)"))
-    order.elsewhere("check")
-
-    @order.call(pause=HOUR, deadline=3.5 * HOUR)
-    def charge(call):
-        calls.append(call.result_of("check"))
-        raise OSError
-
-    charge.undo(lambda call: calls.append(call.given_up))
-    saga = order.start(1)
-    triumvir_fake.fail("commit", Refused("lost", {}))
-    for _ in range(2):
-        triumvir_fake.advance(1)
-        triumvir_fake.work(order)
-    assert saga.describe().step == "check"
-    triumvir_fake.elsewhere(order, "check", "fine")
-    triumvir_fake.work(order)
-    assert (saga.wait(0), calls) == ("undone", [*["fine"] * 4, True])
-    triumvir_fake.elsewhere(order, "check", Refused("fraud"))
-    saga = order.start(2)
-    triumvir_fake.work(order)
-    assert (saga.wait(0), saga.describe().cause) == ("undone", "fraud")
-    assert database.execute("select n from t").fetchall() == [(1,), (-1,)] * 2

@@ -43,3 +43,22 @@ def test_an_unusable_file_is_named(content, tmp_path, monkeypatch):
     client = Triumvir()
     with pytest.raises(ValueError, match=f"token file: {file} "):
         client.transact(lambda _: client.saga("order").start(1))
+
+
+def test_variables_without_the_prefix_name_their_successors(tmp_path, monkeypatch):
+    monkeypatch.delenv("TRIUMVIR_REPLICAS", raising=False)
+    monkeypatch.setenv("REPLICAS", "127.0.0.1:1,127.0.0.1:2")
+    with pytest.raises(ValueError, match="rename it to TRIUMVIR_REPLICAS"):
+        Triumvir().transact(lambda transaction: None)
+    (tmp_path / "ca.crt").touch()
+    monkeypatch.setenv("CREDENTIALS", str(tmp_path))
+    with pytest.raises(ValueError, match="rename it to TRIUMVIR_CREDENTIALS"):
+        Triumvir()
+
+
+@pytest.mark.parametrize("own", ["3", "web:two"])
+def test_variables_of_the_application_are_not_taken(own, monkeypatch):
+    monkeypatch.delenv("TRIUMVIR_REPLICAS", raising=False)
+    monkeypatch.setenv("CREDENTIALS", '{"key": "made-up-secret"}')
+    monkeypatch.setenv("REPLICAS", own)
+    assert Triumvir()._cluster.replicas.current() == "127.0.0.1:7501"

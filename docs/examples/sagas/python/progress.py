@@ -3,8 +3,6 @@
 The table `saga_history` is in the database `orders`.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from typing import Any

@@ -1,37 +1,25 @@
 """The client for programs with asyncio, and its transactions."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Never, Protocol, overload
 
-from . import passed
 from .base import Client
-from .borrowed import blocks
-from .borrowed.branch import Loan
 from .cluster.data import Duration
 from .cluster.exchange import Outcome
 from .receiving import Once
-from .registered.block import REGISTERED, Block
+from .registered.block import Block, refuse_passed
 from .steps import clean_up, run_async
 from .transactions.branches import Branches
 from .transactions.context import inside
 from .transactions.decorating import Work, check_function, finished
 from .transactions.state import NESTED, Isolation
 from .transactions.terms import Lock, Terms, named
+lazy from .sagas.aio import AsyncSaga
 
-if TYPE_CHECKING:
-    from typing import Concatenate, ParamSpec
-
-    from .sagas.aio import AsyncSaga
-
-    P = ParamSpec("P")
-
-C = TypeVar("C")
-R = TypeVar("R")
-S = TypeVar("S")
+# That layer imports this module.
+lazy from .sagas.plan import Plan
 
 
 class AsyncTransaction(Branches):
@@ -41,49 +29,21 @@ class AsyncTransaction(Branches):
         super().__init__(of._id, of._first_attempt, of.parts, of.results, of._state)
         self._client = client
 
-    @overload
     def at(
         self,
         participant: str,
-        *,
-        isolation: Isolation | None = None,
-        savepoint: bool = False,
-        once: Once | None = None,
-        lock: Lock = (),
-    ) -> AbstractAsyncContextManager[Any]: ...
-
-    @overload
-    def at(
-        self,
-        participant: str,
-        connection: AbstractAsyncContextManager[C],
-        *,
-        isolation: Isolation | None = None,
-        savepoint: bool = False,
-        once: Once | None = None,
-        lock: Lock = (),
-    ) -> AbstractAsyncContextManager[C]: ...
-
-    def at(
-        self,
-        participant: str,
-        connection: AbstractAsyncContextManager[Any] = REGISTERED,
-        *,
+        *connection: Never,
         isolation: Isolation | None = None,
         savepoint: bool = False,
         once: Once | None = None,
         lock: Lock = (),
     ) -> AbstractAsyncContextManager[Any]:
         """Works in a database: `async with transaction.at("orders") as orders:`. See `Transaction.at`."""
-        client = self._client
-        if connection is not REGISTERED:
-            return blocks.async_block(
-                Loan(self, participant, isolation, savepoint, once, lock), connection, passed.known
-            )
+        refuse_passed(participant, connection)
         terms = Terms(self, participant, isolation, savepoint, once, lock)
-        return Block(terms, client._hold, is_async=True)._async_entered()
+        return Block(terms, self._client._hold, is_async=True)._async_entered()
 
-    async def run(self, function: Callable[P, Awaitable[R]], *args: P.args, **kwargs: P.kwargs) -> R:
+    async def run[**P, R](self, function: Callable[P, Awaitable[R]], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls a function in another task, so that its nested calls join this transaction."""
         with self._state.watch(NESTED), inside(self):
             return await function(*args, **kwargs)
@@ -91,12 +51,12 @@ class AsyncTransaction(Branches):
 
 class Decorator(Protocol):
     @overload
-    def __call__(
+    def __call__[**P, R](
         self, work: Callable[Concatenate[AsyncTransaction, P], Awaitable[R]]
     ) -> Callable[P, Coroutine[Any, Any, R]]: ...
 
     @overload
-    def __call__(
+    def __call__[S, **P, R](
         self, work: Callable[Concatenate[S, AsyncTransaction, P], Awaitable[R]]
     ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R]]: ...
 
@@ -107,12 +67,12 @@ class AsyncTriumvir(Client):
     _is_async = True
 
     @overload
-    def transaction(
+    def transaction[**P, R](
         self, work: Callable[Concatenate[AsyncTransaction, P], Awaitable[R]]
     ) -> Callable[P, Coroutine[Any, Any, R]]: ...
 
     @overload
-    def transaction(
+    def transaction[S, **P, R](
         self, work: Callable[Concatenate[S, AsyncTransaction, P], Awaitable[R]]
     ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R]]: ...
 
@@ -136,7 +96,7 @@ class AsyncTriumvir(Client):
 
         return function.wraps(transacted)
 
-    async def transact(
+    async def transact[**P, R](
         self, work: Callable[Concatenate[AsyncTransaction, P], Awaitable[R]], *args: P.args, **kwargs: P.kwargs
     ) -> R:
         """Calls `work` with a new transaction, and commits what it has done: everywhere, or nowhere.
@@ -189,8 +149,6 @@ class AsyncTriumvir(Client):
         New sagas get the steps of the highest `version` that a worker has declared. Each saga that ends starts one of
         the kind `history`. `at_once` and `per_second` limit the attempts of all workers together.
         """
-        from .sagas.aio import AsyncSaga
-        from .sagas.plan import Plan
 
         return AsyncSaga(self, Plan(kind, within, version, history, at_once, per_second, is_async=True))
 
@@ -237,7 +195,7 @@ class AsyncTriumvir(Client):
             raise
 
 
-async def awaited(result: Awaitable[R]) -> R:
+async def awaited[R](result: Awaitable[R]) -> R:
     if not inspect.isawaitable(result):
         finished(result)
         raise TypeError("this function is no `async def`: use Triumvir, not AsyncTriumvir")

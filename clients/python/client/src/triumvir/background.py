@@ -4,8 +4,6 @@
 and the end of the program would wait for a request to a silent replica.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading
@@ -13,9 +11,6 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # For how many seconds a thread waits for more work.
 IDLE_SECONDS = 5.0
@@ -44,7 +39,7 @@ _idle: list[Worker] = []
 os.register_at_fork(after_in_child=_idle.clear)
 
 
-def submit(call: Callable[[], T]) -> Future[T]:
+def submit[T](call: Callable[[], T]) -> Future[T]:
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()
     job = partial(perform, call, future)
@@ -66,7 +61,7 @@ def submit(call: Callable[[], T]) -> Future[T]:
     return future
 
 
-def perform(call: Callable[[], T], future: Future[T]) -> None:
+def perform[T](call: Callable[[], T], future: Future[T]) -> None:
     try:
         result = call()
     except BaseException as error:

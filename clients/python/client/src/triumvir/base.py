@@ -1,7 +1,5 @@
 """What the clients for threads and for asyncio have in common: their settings, and the end of a transaction."""
 
-from __future__ import annotations
-
 import logging
 import os
 import threading
@@ -11,7 +9,6 @@ from typing import Any
 
 from .cluster.connections import Connections
 from .cluster.credentials import Credentials
-from .cluster.data import LEASE_LEVEL
 from .cluster.exchange import ABORT_PATIENCE, Cluster, Outcome
 from .cluster.requests import Requests
 from .errors import Conflict, Error, Refused, Unavailable, Unknown
@@ -39,6 +36,8 @@ class Client:
     """The settings of a client."""
 
     _is_async = False
+    _may_inherit = False
+    """Whether a nested call joins from a thread that has only inherited a transaction without registered databases."""
 
     def __init__(
         self,
@@ -98,7 +97,7 @@ class Client:
             yield Pause(0.005)
         if not entry:
             return None
-        check_joins(entry, is_strict=bool(self._databases))
+        check_joins(entry, may_inherit=self._may_inherit)
         return entry.transaction
 
     def _before_lone_start(self) -> None:
@@ -111,7 +110,7 @@ class Client:
         return None
 
     def _state(self) -> State:
-        return State(self._cluster, is_strict=bool(self._databases))
+        return State(self._cluster, has_registered=bool(self._databases))
 
     def _may_skip_cluster(self) -> bool:
         """The fake and a test's outer transaction switch the setting off."""
@@ -153,10 +152,7 @@ class Client:
 
     def _source(self, participant: str) -> Any:
         if participant not in self._databases:
-            raise ValueError(
-                f"{participant} is not registered: give the client `databases={{{participant!r}: …}}`, or pass a "
-                "connection to `at`"
-            )
+            raise ValueError(f"{participant} is not registered: give the client `databases={{{participant!r}: …}}`")
         return self._databases[participant]
 
     def _commit(self, transaction: Branches) -> Steps[None]:
@@ -316,11 +312,7 @@ class Client:
         own, step = state.databases.prepared, release(state, error) if state.step.millis else None
         # If this word is lost, the work is done again.
         patience = self._cluster.patience if step and "stuck" in step else ABORT_PATIENCE
-        traceback = (
-            trace(error)
-            if step and state.step.level >= LEASE_LEVEL and not step.keys() & {"refused", "later"}
-            else None
-        )
+        traceback = trace(error) if step and not step.keys() & {"refused", "later"} else None
         named, passed = sorted({*own, *transaction.prepared()}), state.step.passed()
         try:
             return (yield from self._cluster.abort(transaction._id, named, patience, step, traceback, passed))

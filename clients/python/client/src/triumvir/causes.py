@@ -1,7 +1,5 @@
 """Reads the errors of database drivers, and of the libraries that wrap them."""
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Makes the message with which Celery would enqueue a task in Redis, without a connection to Redis."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,19 +1,14 @@
 """The client for programs with threads, and its transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Never, Protocol, overload
 
-from . import passed
 from .base import Client
-from .borrowed import blocks
-from .borrowed.branch import Loan
 from .cluster.data import Duration
 from .cluster.exchange import Outcome
 from .receiving import Once
-from .registered.block import REGISTERED, Block
+from .registered.block import Block, refuse_passed
 from .steps import run
 from .transactions.branches import Branches
 from .transactions.context import inside
@@ -21,16 +16,9 @@ from .transactions.decorating import Work, check_function, finished
 from .transactions.state import NESTED, Isolation
 from .transactions.terms import Lock, Terms, named
 
-if TYPE_CHECKING:
-    from typing import Concatenate, ParamSpec
-
-    from .sagas.threads import Saga
-
-    P = ParamSpec("P")
-
-C = TypeVar("C")
-R = TypeVar("R")
-S = TypeVar("S")
+# That layer imports this module.
+lazy from .sagas.plan import Plan
+lazy from .sagas.threads import Saga
 
 
 class Transaction(Branches):
@@ -40,34 +28,10 @@ class Transaction(Branches):
         super().__init__(of._id, of._first_attempt, of.parts, of.results, of._state)
         self._client = client
 
-    @overload
     def at(
         self,
         participant: str,
-        *,
-        isolation: Isolation | None = None,
-        savepoint: bool = False,
-        once: Once | None = None,
-        lock: Lock = (),
-    ) -> AbstractContextManager[Any]: ...
-
-    @overload
-    def at(
-        self,
-        participant: str,
-        connection: AbstractContextManager[C],
-        *,
-        isolation: Isolation | None = None,
-        savepoint: bool = False,
-        once: Once | None = None,
-        lock: Lock = (),
-    ) -> AbstractContextManager[C]: ...
-
-    def at(
-        self,
-        participant: str,
-        connection: AbstractContextManager[Any] = REGISTERED,
-        *,
+        *connection: Never,
         isolation: Isolation | None = None,
         savepoint: bool = False,
         once: Once | None = None,
@@ -82,17 +46,12 @@ class Transaction(Branches):
         With `once=(consumer, id)`, the whole transaction commits at most once for this message. If one has committed
         already, `AlreadyDone` is raised. Give it to the first block. `lock` has `LOCK TABLE` statements, which run
         before PostgreSQL takes the snapshot.
-
-        With a `connection`, this is the only block at its database, and is prepared at its own end. Write
-        `with transaction.at("orders", X) as c:` in place of `with X as c:`.
         """
-        client = self._client
-        if connection is not REGISTERED:
-            return blocks.block(Loan(self, participant, isolation, savepoint, once, lock), connection, passed.known)
+        refuse_passed(participant, connection)
         terms = Terms(self, participant, isolation, savepoint, once, lock)
-        return Block(terms, client._hold, is_async=False)._entered()
+        return Block(terms, self._client._hold, is_async=False)._entered()
 
-    def run(self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+    def run[**P, R](self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls a function in another thread, so that its nested calls join this transaction."""
         with self._state.watch(NESTED), inside(self):
             return finished(function(*args, **kwargs))
@@ -104,20 +63,24 @@ class Transaction(Branches):
 
 class Decorator(Protocol):
     @overload
-    def __call__(self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
+    def __call__[**P, R](self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
 
     @overload
-    def __call__(self, work: Callable[Concatenate[S, Transaction, P], R]) -> Callable[Concatenate[S, P], R]: ...
+    def __call__[S, **P, R](
+        self, work: Callable[Concatenate[S, Transaction, P], R]
+    ) -> Callable[Concatenate[S, P], R]: ...
 
 
 class Triumvir(Client):
     """A client of a cluster. Threads and forked processes can share it."""
 
     @overload
-    def transaction(self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
+    def transaction[**P, R](self, work: Callable[Concatenate[Transaction, P], R]) -> Callable[P, R]: ...
 
     @overload
-    def transaction(self, work: Callable[Concatenate[S, Transaction, P], R]) -> Callable[Concatenate[S, P], R]: ...
+    def transaction[S, **P, R](
+        self, work: Callable[Concatenate[S, Transaction, P], R]
+    ) -> Callable[Concatenate[S, P], R]: ...
 
     @overload
     def transaction(self, *, databases: Sequence[str]) -> Decorator: ...
@@ -139,7 +102,7 @@ class Triumvir(Client):
 
         return function.wraps(transacted)
 
-    def transact(self, work: Callable[Concatenate[Transaction, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
+    def transact[**P, R](self, work: Callable[Concatenate[Transaction, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls `work` with a new transaction, and commits what it has done: everywhere, or nowhere.
 
         If a failure may pass, it calls `work` again. Only one call is committed. Anything else that the work does,
@@ -188,8 +151,6 @@ class Triumvir(Client):
         New sagas get the steps of the highest `version` that a worker has declared. Each saga that ends starts one of
         the kind `history`. `at_once` and `per_second` limit the attempts of all workers together.
         """
-        from .sagas.plan import Plan
-        from .sagas.threads import Saga
 
         return Saga(self, Plan(kind, within, version, history, at_once, per_second, is_async=False))
 

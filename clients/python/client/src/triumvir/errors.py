@@ -1,14 +1,10 @@
 """The errors that an application can get from this package."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 # The code with which the cluster refuses a caller: its token has expired, it is revoked, or it lacks a permission.
 DENIED = "TV0053"
-NEEDS_LEVEL = "{} needs feature level {}, and the cluster is below it: upgrade all its replicas"
-TOO_OLD = NEEDS_LEVEL.format("{}", 9)
 
 
 class Error(Exception):

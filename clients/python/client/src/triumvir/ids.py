@@ -1,7 +1,5 @@
 """Ids of transactions and names of databases. Both end up in SQL and in URLs."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

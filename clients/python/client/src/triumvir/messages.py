@@ -1,7 +1,5 @@
 """What no broker takes. Neither the outbox nor the fake knows which broker a participant has."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Writes rows of the table `triumvir_outbox` on the application's connection, as in docs/use/outbox.md."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -16,7 +14,7 @@ from .messages import ALLOWED, NEEDED, wrong_message
 from .steps import Steps, run, run_async
 from .values import encoded, write
 
-Message = Mapping[str, Any]
+type Message = Mapping[str, Any]
 
 INSERT = "INSERT INTO triumvir_outbox (at, part) VALUES ({}, {})"
 INSERT_LATER = "INSERT INTO triumvir_outbox (at, part, not_before) VALUES ({}, {}, %s)"

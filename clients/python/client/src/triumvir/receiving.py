@@ -1,13 +1,11 @@
 """The ids of received messages, and their spelling in the table `triumvir_received`."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import uuid
 from typing import Any, NamedTuple
 
-Once = tuple[str, str | bytes | int | uuid.UUID]
+type Once = tuple[str, str | bytes | int | uuid.UUID]
 """The name of a consumer, and the id of a message."""
 
 # Other bytes are stored as `~` and two digits. So no encoding, collation or quoting rule can make two ids equal.

@@ -4,8 +4,6 @@ It is written as generators. They yield a step, and get its result or its error 
 below, or what a driver's method has returned: `yield connection.execute(…)`. With asyncio, that is awaited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextvars
@@ -15,12 +13,11 @@ import time
 from collections.abc import Awaitable, Generator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from . import background
 
-T = TypeVar("T")
-Steps = Generator[Any, Any, T]
+type Steps[T] = Generator[Any, Any, T]
 
 # For how long a clean-up can delay a cancellation.
 SHIELD_SECONDS = 5.0
@@ -121,7 +118,7 @@ class Beside(Step):
         await asyncio.wait([spawn(run_async(steps)) for steps in self.all], timeout=self.seconds)
 
 
-def spawn(work: Awaitable[T]) -> asyncio.Future[T]:
+def spawn[T](work: Awaitable[T]) -> asyncio.Future[T]:
     """Starts a task that may outlive its caller."""
     _tasks.add(task := asyncio.ensure_future(work))
     task.add_done_callback(_tasks.discard)
@@ -139,7 +136,7 @@ def result_of(returned: Any) -> Steps[Any]:
     return (yield from returned) if inspect.isgenerator(returned) else (yield returned)
 
 
-def run(steps: Steps[T]) -> T:
+def run[T](steps: Steps[T]) -> T:
     """Runs the steps in this thread."""
     try:
         step = next(steps)
@@ -160,7 +157,7 @@ def run(steps: Steps[T]) -> T:
         return value
 
 
-async def run_async(steps: Steps[T]) -> T:
+async def run_async[T](steps: Steps[T]) -> T:
     """Runs the steps in this task."""
     try:
         step = next(steps)

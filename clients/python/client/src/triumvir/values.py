@@ -1,7 +1,5 @@
 """Writes the part of a participant as JSON. A value arrives exactly, or is refused."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import json

@@ -1,1 +1,1 @@
-"""Branches on a connection that its owner only lends to one block, as Django does."""
+"""Branches on the connections that Django lends to a block."""

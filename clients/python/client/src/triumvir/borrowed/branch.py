@@ -1,20 +1,18 @@
 """The course of a block, which is the same for all drivers."""
 
-from __future__ import annotations
-
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from .. import sql
-from ..causes import causes, is_from_driver, is_lost_connection, is_read_only
+from ..causes import causes, is_lost_connection
 from ..errors import NotPrepared
 from ..sql import Sql, abandoned
 from ..sql.drivers import first_value
 from ..sql.identity import Ask, is_mariadb, verify
 from ..sql.mistakes import mistake_behind
-from ..steps import Steps, clean_up, run, run_async
+from ..steps import Steps, run
 from ..transactions.context import inside
 from ..transactions.terms import Terms
 
@@ -22,7 +20,6 @@ if TYPE_CHECKING:
     from .snapshot import Snapshot
 
 SHARED = "another block uses the same connection. Give each thread, task and database its own"
-UNGUARDED = "the package cannot guard the methods of a {}. Register the database, and pass no connection to `at`"
 
 
 # The connections that are in a block now, by their `id`.
@@ -80,28 +77,16 @@ class Branch:
     def before_statement(self) -> None:
         """Refuses a statement of the application that could commit by itself."""
 
-    def flush(self) -> Steps[None]:
-        yield from ()
-
     def prepare(self) -> Steps[None]:
-        """Sends the last statements. With the fake, they leave the transaction open."""
+        """Sends the last statements. In a test, they leave the transaction open."""
         raise NotImplementedError
 
     def roll_back(self) -> Steps[None]:
         raise NotImplementedError
 
-    def commit(self) -> Steps[None]:
-        """Only a test commits."""
-        yield self.connection.commit()
-
     def discard(self) -> Steps[None]:
         """Closes a connection that cannot be restored. The server then rolls back."""
-        # The `close` of a proxy from SQLAlchemy's pool would only give the connection back.
-        yield getattr(self.connection, "invalidate", self.connection.close)()
-
-    def leave_server(self) -> Steps[None]:
-        """After the rollback, ends a session that may be with a former primary. Any pool would keep it."""
-        yield from ()
+        yield self.connection.close()
 
     @contextmanager
     def block(self) -> Iterator[None]:
@@ -114,22 +99,11 @@ class Branch:
             run(self._fail(error))
             raise
 
-    @asynccontextmanager
-    async def async_block(self) -> AsyncIterator[None]:
-        try:
-            await run_async(self.begin())
-            await run_async(self.identify())
-            yield
-            await run_async(self._end())
-        except BaseException as error:
-            await clean_up(run_async(self._fail(error)), error)
-            raise
-
     def abandon(self) -> Steps[None]:
         """Rolls back, and never touches the connection again."""
         was_open, self.is_open = self.is_open, False
         self.changes.close()
-        if not was_open or self.terms.is_adopted or (self.terms.is_in_test and self.terms.is_managed):
+        if not was_open or self.terms.is_adopted or self.terms.is_in_test:
             return
         try:
             yield from self.roll_back()
@@ -158,8 +132,6 @@ class Branch:
 
     def check_work(self) -> Steps[None]:
         self.check()
-        yield from self.flush()
-        self.check()
         self.is_ending = True
         if self.snapshot:
             yield from self.snapshot.check()
@@ -174,26 +146,20 @@ class Branch:
 
     def own_isolation(self) -> object:
         """The level that the application has chosen in its driver, if any."""
-        return level_of(self.connection)
+        level = getattr(self.connection, "isolation_level", None)
+        return getattr(level, "name", level)
 
     def _fail(self, error: BaseException) -> Steps[None]:
         """Rolls back. Raises `NotPrepared` if `error` is the server's word for a mistake of the application."""
         is_unanswered = not isinstance(error, Exception) or any(map(is_lost_connection, causes(error)))
         if is_unanswered and (self.is_ending or self.terms.once):
             abandoned.add(self.terms.participant, self.number)
-        was_open = self.is_open
-        if is_read_only(error) and not (self.terms.is_in_test or self.terms.is_managed):
-            self.terms.refusal = error
         yield from self.abandon()
         if isinstance(error, Exception) and not isinstance(error, NotPrepared):
             for cause in causes(error):
                 if mistake := (yield from self.explain(cause)):
-                    self.terms.refusal = None
                     self.failed_by(mistake)
                     raise NotPrepared(f"{' or '.join(self.terms.all_open())}: {mistake}") from error
-        if was_open and self.terms.refusal:
-            with suppress(Exception):
-                yield from self.leave_server()
 
     def explain(self, error: BaseException) -> Steps[str | None]:
         yield from ()
@@ -220,29 +186,16 @@ class Branch:
         if self.kind not in (None, kind):
             raise TypeError(f"{self.terms.participant} is of the kind {self.kind}, but the connection is for {kind}")
 
-    def own(self, connection: object) -> Callable[[], None]:
-        """Refuses a connection that is in another block. Returns a function that ends the ownership early."""
-        key = id(connection)
-        if owners.setdefault(key, self) is not self:
+    def own(self) -> None:
+        """Refuses a connection that is in another block."""
+        if owners.setdefault(key := id(self.connection), self) is not self:
             self.refuse(SHARED)
-
-        def release() -> None:
-            if owners.get(key) is self:
-                del owners[key]
-
-        self.changes.callback(release)
-        return release
-
-
-def level_of(connection: Any) -> object:
-    level = getattr(connection, "isolation_level", None)
-    return getattr(level, "name", level)
+        self.changes.callback(owners.pop, key)
 
 
 def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> None:
     """Replaces methods of one object until `changes` is closed."""
-    if not isinstance(own := getattr(target, "__dict__", None), dict):
-        raise TypeError(UNGUARDED.format(type(target).__name__))
+    own = vars(target)
     before = {name: own[name] for name in methods if name in own}
 
     def undo() -> None:
@@ -255,21 +208,15 @@ def override(changes: ExitStack, target: Any, **methods: Callable[..., Any]) -> 
 
 
 class Loan(Terms):
-    """One block on a borrowed connection. The transaction cannot commit unless it ends prepared."""
+    """One block on a connection of Django. The transaction cannot commit unless it ends prepared."""
 
-    is_closed_after = False
-    """Whether the connection's own `with` block closes it."""
-    is_managed = False
-    """Whether that block also ends the transaction."""
     is_adopted = False
-    """Whether that block has begun earlier and may go on, so that only it may roll back."""
+    """Whether Django's block has begun earlier and may go on, so that only it may roll back."""
     known_kind: str | None = None
     """That of the database, if the branch begins without the cluster. Its identity is then checked later."""
     is_one_phase = False
     """Whether a one-phase commit ends the branch before the block ends."""
     branch: Branch | None = None
-    refusal: BaseException | None = None
-    """The error of a read-only server that has ended the block."""
 
     def check_place(self) -> None:
         self.transaction._check_new(self.participant)
@@ -282,16 +229,9 @@ class Loan(Terms):
         yield from self.state.check_clock()
         return database.kind
 
-    def opened(self, block: object, connection: object) -> None:
-        self.is_closed_after |= connection is block or isinstance(block, closing)
-
     def all_open(self) -> list[str]:
         """The participants whose blocks have not ended. An error that leaves this block can come from any of them."""
         return sorted(name for name in {*self.state.databases.borrowed} if self.state.is_open_at(name))
-
-    def found_changes(self) -> None:
-        """The connection has changes from before the block. They commit or roll back with it."""
-        self.state.retry.brought.add(self.participant)
 
     def prepared(self) -> None:
         self.state.check_open()
@@ -312,12 +252,7 @@ class Loan(Terms):
         if error and not self.branch:
             # It comes from the attempt to get the connection.
             self.state.retry.database_errors.append(error)
-        if self.savepoint and isinstance(error, Exception):
-            self.state.databases.borrowed.discard(self.participant)
         self.end(error, is_whole=is_whole)
-        if self.refusal and error is not self.refusal and isinstance(error, Exception) and is_from_driver(error):
-            # What has lent the connection has tried to roll it back after it was closed.
-            raise self.refusal
 
 
 def verify_in_branch(branch: Branch, connection: Any, ask: Ask) -> Steps[None]:

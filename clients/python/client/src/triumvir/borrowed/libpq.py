@@ -4,8 +4,6 @@ The server cannot tell: it lists neither savepoints nor custom settings. But lib
 the next statement. So the package leaves one there, with a call that fails without a word to the server.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

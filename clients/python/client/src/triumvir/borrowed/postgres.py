@@ -5,26 +5,21 @@ themselves. So the *fence* makes the session read-only, except for the branch's 
 in an open transaction, there is no fence. Then the driver checks before each statement that the transaction is open.
 """
 
-from __future__ import annotations
-
-import inspect
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import closing, suppress
 from typing import Any
 
 from .. import sql
 from ..causes import sqlstate
 from ..sql import opening
 from ..sql.drivers import first_value, has_failed, is_idle
-from ..sql.mistakes import CLOSED, COMMITTED, ROLLED_BACK
-from ..steps import Steps, run, run_async
+from ..sql.mistakes import COMMITTED, ROLLED_BACK
+from ..steps import Steps
 from .branch import Branch, Loan, override
 from .snapshot import Snapshot
-from .subclasses import checking, is_async, is_checking
+from .subclasses import checking, is_checking
 
 READ_ONLY = "default_transaction_read_only"
-# psycopg2's status of a connection that has sent BEGIN.
-BEGUN = 2
 
 # A session without a value of its own must follow the server's again, because an administrator may change that.
 # With NULL, `set_config` resets a setting.
@@ -32,8 +27,6 @@ OWN = "triumvir.own_read_only"
 NOTE_OWN = f"set_config('{OWN}', nullif(current_setting('{READ_ONLY}'), set_config('{READ_ONLY}', NULL, false)), false)"
 FENCE = f"SELECT {NOTE_OWN}, set_config('{READ_ONLY}', 'on', false)"
 UNFENCE = f"SELECT set_config('{READ_ONLY}', nullif(current_setting('{OWN}', true), ''), false)"
-# One row unless it is only the driver, or one transaction, that is read-only.
-IS_DEMOTED = f"SELECT 1 WHERE pg_is_in_recovery() OR current_setting('{READ_ONLY}')::bool"
 
 
 class Postgres(Branch):
@@ -46,27 +39,22 @@ class Postgres(Branch):
         self.expect("postgres")
         self.sql = sql.postgres(terms)
         self.unfence: list[str] = []
-        self.has_begun = self.is_fenced = self.was_sound = False
+        self.is_fenced = self.was_sound = False
         self.snapshot = Snapshot(self, connection, self.ask, self.execute)
 
     def begin(self) -> Steps[None]:
-        self.own(self.connection)
-        was_idle = is_idle(self.connection)
-        self.is_open, self.was_idle = True, bool(was_idle)
+        self.own()
+        self.is_open, self.was_idle = True, bool(is_idle(self.connection))
         with opening.bounded(self.terms, self.connection):
-            statements = yield from self.start(was_idle is not False)
             # The fence must be committed. In an open transaction, that would commit the application's work, too.
-            if was_idle and not self.terms.is_in_test:
-                statements += self.fence()
-            yield from self.execute(statements + self.sql.first)
+            fence = self.fence() if self.was_idle and not self.terms.is_in_test else []
+            yield from self.execute(fence + self.sql.first)
         self.has_started = True
-        if was_idle is False and (yield from self.execute([sql.HAS_CHANGES])):
-            self.terms.found_changes()
         self.is_fenced = bool(self.unfence) and self.session()[1] == "on"
         if self.is_fenced:
             self.terms.state.cluster.has_pooler.setdefault(self.terms.participant, False)
-        # Our backends for Django open the connection with our cursors, and see its end.
-        if not (self.terms.is_managed and is_checking(getattr(self.connection, "cursor_factory", None))):
+        # The engines open the connection with our cursors, unless the project has a factory of its own.
+        if not is_checking(getattr(self.connection, "cursor_factory", None)):
             self.intercept()
 
     def prepare(self) -> Steps[None]:
@@ -77,9 +65,6 @@ class Postgres(Branch):
         self.was_sound = is_idle(self.connection) is False and not has_failed(self.connection)
         yield from self.finish(["ROLLBACK", *self.unfence])
 
-    def commit(self) -> Steps[None]:
-        yield from self.finish(["COMMIT"])
-
     def explain(self, error: BaseException) -> Steps[str | None]:
         if self.unfence and sqlstate(error) == "25006" and not (self.mistake or self.was_sound):
             # This connection has failed, and not that of an inner block. Unless it is read-only, that was the fence.
@@ -89,16 +74,6 @@ class Postgres(Branch):
         if self.mistake and sqlstate(error) == "25006":
             return self.mistake
         return (yield from super().explain(error))
-
-    def leave_server(self) -> Steps[None]:
-        # The error may be that of an inner block.
-        if (yield from self.has_row(IS_DEMOTED)):
-            if hasattr(self.connection, "pgconn"):
-                # With `close_returns`, a pool of psycopg would keep the session.
-                self.connection.pgconn.finish()
-            yield from self.discard()
-        elif not is_idle(self.connection):
-            yield self.connection.rollback()
 
     def failed_by(self, mistake: str) -> None:
         if mistake == ROLLED_BACK and not (self.is_fenced or self.terms.is_in_test):
@@ -118,12 +93,6 @@ class Postgres(Branch):
         """The number of the backend, and whether it is read-only. PostgreSQL 13 does not report that."""
         info = self.connection.info
         return info.backend_pid, info.parameter_status(READ_ONLY)
-
-    def start(self, was_idle: bool) -> Steps[list[str]]:
-        """Makes sure that the next statements are in a transaction. Returns those that this needs."""
-        yield from ()
-        self.has_begun = was_idle and getattr(self.connection, "autocommit", False) is True
-        return ["BEGIN"] if self.has_begun else []
 
     def intercept(self) -> None:
         """With the fence, the server refuses all. Without it, a commit would keep what follows a rollback."""
@@ -166,32 +135,13 @@ class Postgres(Branch):
 
 
 class Psycopg(Postgres):
-    """psycopg 3, with threads and with asyncio."""
-
-    def start(self, was_idle: bool) -> Steps[list[str]]:
-        # Then the driver begins, with the connection's isolation level.
-        self.has_begun = was_idle and self.connection.autocommit
-        if self.has_begun:
-            yield self.set_autocommit(False)
-        return []
+    """psycopg 3."""
 
     def session(self) -> tuple[int, str | None]:
         status = self.connection.pgconn.parameter_status(READ_ONLY.encode())
         return self.connection.pgconn.backend_pid, status and status.decode()
 
     def intercept(self) -> None:
-        close = self.connection.close
-
-        def closing_steps() -> Steps[None]:
-            # It may go back to its pool, with the fence. No hook tells that.
-            self.note(CLOSED)
-            yield from self.abandon()
-            yield close()
-
-        def closed() -> Any:
-            return (run_async if inspect.iscoroutinefunction(close) else run)(closing_steps())
-
-        override(self.changes, self.connection, close=closed, transaction=self.showing(self.connection.transaction))
         super().intercept()
         if isinstance(self.connection.cursor_factory, type):
             self.check_cursors(self.connection.cursor_factory)
@@ -209,41 +159,6 @@ class Psycopg(Postgres):
         self.changes.callback(setattr, self.connection, "cursor_factory", make)
         self.connection.cursor_factory = checked
 
-    def showing(self, usual: Callable[..., Any]) -> Callable[..., Any]:
-        """The method `transaction`, whose savepoints pass no cursor."""
-
-        @contextmanager
-        def seen() -> Iterator[None]:
-            self.snapshot.look()
-            try:
-                yield
-            finally:
-                self.snapshot.mark()
-
-        @contextmanager
-        def shown(transaction: Any) -> Iterator[Any]:
-            self.snapshot.mark()
-            name = str(transaction.savepoint_name).replace('"', '""')
-            self.snapshot.needs_restart(f'SAVEPOINT "{name}"')
-            try:
-                yield transaction
-            finally:
-                self.snapshot.needs_restart(f'RELEASE "{name}"')
-
-        @contextmanager
-        def for_threads(*args: Any, **kwargs: Any) -> Iterator[Any]:
-            with seen(), usual(*args, **kwargs) as transaction, shown(transaction):
-                yield transaction
-
-        @asynccontextmanager
-        async def for_asyncio(*args: Any, **kwargs: Any) -> AsyncIterator[Any]:
-            with seen():
-                async with usual(*args, **kwargs) as transaction:
-                    with shown(transaction):
-                        yield transaction
-
-        return for_asyncio if is_async(self.connection) else for_threads
-
     def execute(self, statements: list[str]) -> Steps[Any]:
         cursor = yield self.connection.execute("; ".join(statements), prepare=False)
         return cursor.rowcount
@@ -255,26 +170,10 @@ class Psycopg(Postgres):
 
     def finish(self, statements: list[str]) -> Steps[None]:
         yield from self.execute(statements)
-        if self.has_begun:
-            yield self.set_autocommit(True)
-
-    def set_autocommit(self, value: bool) -> Any:
-        method = getattr(self.connection, "set_autocommit", None)
-        return method(value) if method else setattr(self.connection, "autocommit", value)
 
 
 class Psycopg2(Postgres):
     """Its methods cannot be replaced, but its cursors can."""
-
-    has_switched = False
-
-    def start(self, was_idle: bool) -> Steps[list[str]]:
-        # With autocommit, the driver ignores `rollback()`. But switching it would lose the settings of `set_session`.
-        connection = self.connection
-        settings = (connection.isolation_level, connection.readonly, connection.deferrable)
-        if was_idle and connection.autocommit and settings == (None, None, None):
-            connection.autocommit, self.has_switched = False, True
-        return (yield from super().start(was_idle))
 
     def intercept(self) -> None:
         with closing(self.connection.cursor()) as cursor:
@@ -291,8 +190,5 @@ class Psycopg2(Postgres):
     def finish(self, statements: list[str]) -> Steps[None]:
         # The driver does not see that a statement ends its transaction, and would never send BEGIN again. So it gets
         # an empty one to commit.
-        is_in_transaction = self.connection.status == BEGUN or not self.connection.autocommit
-        yield from self.execute([*statements, "BEGIN"] if is_in_transaction else statements)
+        yield from self.execute([*statements, "BEGIN"])
         yield self.connection.commit()
-        if self.has_switched:
-            self.connection.autocommit = True

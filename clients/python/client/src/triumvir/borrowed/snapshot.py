@@ -1,4 +1,4 @@
-"""A block on the application's own connection that begins with LOCK TABLE, or sets its isolation level.
+"""A block on a connection of Django that begins with LOCK TABLE, or sets its isolation level.
 
 The guard has taken PostgreSQL's snapshot, so the block would not see what was committed until it got the lock. The
 empty transaction therefore begins again, with the lock before the guard. The application's statement then finds its
@@ -7,8 +7,6 @@ the snapshot, so that statement takes the same way.
 
 Both are right only if the package has seen all that came before the lock. Otherwise it changes nothing, and warns.
 """
-
-from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
@@ -171,4 +169,4 @@ class Snapshot:
             if len(warned) >= WARNED_MAX:
                 warned.clear()
             warned.add((name, self.early_lock))
-            log.warning("%s: %s, or register the database and lock before the first query", name, LATE_LOCK)
+            log.warning("%s: %s, or lock before the first query", name, LATE_LOCK)

@@ -1,26 +1,15 @@
-"""Subclasses of the drivers for PostgreSQL that show each statement to the branch before it is sent."""
-
-from __future__ import annotations
+"""Subclasses of the cursors for PostgreSQL that show each statement to the branch before it is sent."""
 
 import functools
-import inspect
 from collections.abc import Callable
 from typing import Any
 
-from ..steps import Steps, run, run_async
+from ..steps import Steps, run
 from .branch import owners
 from .snapshot import Snapshot
 
-# The methods that run statements: those of both psycopgs, and those of asyncpg.
-RUNNING = (
-    *("execute", "executemany", "callproc", "copy", "copy_from", "copy_expert", "stream"),
-    *("fetch", "fetchval", "fetchrow", "prepare", "transaction", "copy_to_table", "copy_records_to_table"),
-)
-
-
-def is_async(connection: Any) -> bool:
-    """For both psycopgs."""
-    return inspect.iscoroutinefunction(connection.rollback)
+# The methods of both psycopgs that run statements.
+RUNNING = ("execute", "executemany", "callproc", "copy", "copy_from", "copy_expert", "stream")
 
 
 def is_checking(factory: object) -> bool:
@@ -29,7 +18,6 @@ def is_checking(factory: object) -> bool:
 
 @functools.cache
 def checking(usual: type) -> type:
-    """For a cursor, or for a connection of asyncpg."""
     if is_checking(usual):
         return usual
     methods = {name: checked(name, getattr(usual, name)) for name in RUNNING if hasattr(usual, name)}
@@ -48,15 +36,13 @@ def checked(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
             snapshot.mark()
             return result
 
-        connection = getattr(target, "connection", target)
-        if branch := owners.get(id(connection)):
+        if branch := owners.get(id(target.connection)):
             branch.before_statement()
-            # asyncpg has a logger for this.
-            if branch.snapshot and target is not connection:
+            if branch.snapshot:
                 query, values = query_of(*args, **kwargs) if name == "execute" else ("SELECT", None)
                 lock = branch.snapshot.needs_restart(query, values, target)
                 if name == "execute" and branch.snapshot.is_unused:
-                    return (run_async if is_async(connection) else run)(followed(branch.snapshot, lock))
+                    return run(followed(branch.snapshot, lock))
         return method(target, *args, **kwargs)
 
     return call

@@ -5,8 +5,6 @@ another thread, so that the caller can ask a second replica meanwhile. That also
 library has no HTTP client.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """Converts the values of sagas to the types that JSON has, and back."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -10,10 +8,8 @@ from datetime import date, time
 from decimal import Decimal
 from enum import Enum
 from inspect import signature
-from typing import Any, Literal, TypeAliasType, TypeVar, Union, get_args, get_origin, get_type_hints, overload
+from typing import Any, Literal, TypeAliasType, Union, get_args, get_origin, get_type_hints, overload
 from uuid import UUID
-
-T = TypeVar("T")
 
 DEPTH_MAX = 32
 SCALARS = (str, int, float, bool, type(None))
@@ -22,7 +18,7 @@ encoders: dict[type, Callable[[Any], object]] = {}
 decoders: dict[type, Callable[[Any], object]] = {}
 
 
-def register_json(kind: type[T], encode: Callable[[T], object], decode: Callable[[Any], T] | None = None) -> None:
+def register_json[T](kind: type[T], encode: Callable[[T], object], decode: Callable[[Any], T] | None = None) -> None:
     """Lets all sagas of this process take values of this class and its subclasses.
 
     `encode` returns any value that a saga takes. `from_json` calls `decode` when it is asked for this class.
@@ -94,7 +90,7 @@ def model_of(kind: Any, value: object) -> Any:
 
 
 @overload
-def from_json(kind: type[T], value: object) -> T: ...
+def from_json[T](kind: type[T], value: object) -> T: ...
 
 
 @overload

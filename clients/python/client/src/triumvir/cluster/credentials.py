@@ -1,7 +1,5 @@
 """The certificate or the token of the application, for encrypted clusters. Both are replaced while programs run."""
 
-from __future__ import annotations
-
 import codecs
 import logging
 import os
@@ -17,7 +15,7 @@ from .replicas import in_clear_text
 log = logging.getLogger("triumvir")
 
 TOKEN_VARIABLE = "TRIUMVIR_TOKEN_FILE"
-VARIABLES = (TOKEN_VARIABLE, "TRIUMVIR_CREDENTIALS", "CREDENTIALS")
+VARIABLES = (TOKEN_VARIABLE, "TRIUMVIR_CREDENTIALS")
 # After so many seconds, the next request reads the files again.
 READ_EVERY = 1.0
 TOKEN_MAX = 65_536
@@ -128,7 +126,9 @@ class Credentials:
         variables = [os.environ.get(name) for name in VARIABLES]
         if (known := self._known) and known[0] == variables:
             return known[1].current(at_once=at_once)
-        files = Files(self._directory or variables[1] or older(), self._token_file or variables[0])
+        if not (directory := self._directory or variables[1]):
+            check_unprefixed()
+        files = Files(directory, self._token_file or variables[0])
         access = files.current(at_once=False)
         if access.token and (address := in_clear_text(self._replicas)):
             raise ValueError(f"replicas: {address}: a token is never sent in clear text, so leave out http://")
@@ -146,7 +146,8 @@ def read(what: str, file: Path, most: int = -1) -> bytes:
         raise ValueError(f"{what}: {file} cannot be read: {error.strerror}") from None
 
 
-def older() -> str | None:
-    """The variable `CREDENTIALS`, unless the application has its own of this name, which may be a secret."""
+def check_unprefixed() -> None:
+    """The application may have its own variable of this name, which may be a secret."""
     folder = os.environ.get("CREDENTIALS")
-    return folder if folder and os.path.isfile(os.path.join(folder, "ca.crt")) else None
+    if folder and os.path.isfile(os.path.join(folder, "ca.crt")):
+        raise ValueError("the variable CREDENTIALS is not read: rename it to TRIUMVIR_CREDENTIALS")

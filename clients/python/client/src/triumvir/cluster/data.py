@@ -1,7 +1,5 @@
 """The names, times and values of sagas. What the cluster would refuse is refused here, where the mistake is made."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import math
@@ -14,23 +12,10 @@ from typing import Any, NamedTuple
 from ..errors import Malformed
 from .conversions import plain
 
-Document = dict[str, Any]
-Key = str | int | uuid.UUID
-Duration = datetime.timedelta | float
+type Document = dict[str, Any]
+type Key = str | int | uuid.UUID
+type Duration = datetime.timedelta | float
 """A number is seconds."""
-
-# These are feature levels of a cluster. The first one has sagas.
-SAGA_LEVEL = 7
-# This one adds leases, `next`, `fatal` and `traceback`.
-LEASE_LEVEL = 8
-# This one adds visits, choices, `later` and heartbeats.
-VISIT_LEVEL = 9
-# This one adds `took_effect`, the numbers of heartbeats, and the SQL of markers.
-FIELDS_LEVEL = 11
-# This one adds searches, and the policies and pauses of schedules. The results of waits get room of their own.
-DEPLOY_LEVEL = 12
-# This one adds runs of local steps.
-AHEAD_LEVEL = 15
 
 WORD = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
@@ -40,7 +25,7 @@ TIME_MAX = datetime.timedelta(days=36500)
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 MILLISECOND = datetime.timedelta(milliseconds=1)
 # The default of a value that need not be given, because `None` is a value.
-KEEP: Any = object()
+KEEP = sentinel("KEEP")
 
 
 class Signal(NamedTuple):

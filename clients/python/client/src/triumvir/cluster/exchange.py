@@ -1,7 +1,5 @@
 """What a client asks the cluster, and what the answers mean."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math
@@ -26,7 +24,7 @@ if TYPE_CHECKING:
     from ..transactions.branches import Branches
     from ..transactions.turns import Notes
 
-Outcome = Literal["aborted", "committed", "expired"]
+type Outcome = Literal["aborted", "committed", "expired"]
 # What the status of the answer to an abort says.
 OUTCOMES: dict[int, Outcome] = {200: "aborted", 409: "committed", 410: "expired"}
 
@@ -107,7 +105,7 @@ class Cluster:
         return clock if clock and clock.draw() else Clock((yield from self._begin([]))["id"])
 
     def identify(self) -> Steps[str]:
-        """The id of the cluster. It is empty if the cluster has none yet, or if an earlier release does not tell."""
+        """The id of the cluster. It is empty if the cluster has none yet."""
         if not self._id:
             yield from self._begin([])
         return self._id
@@ -136,7 +134,7 @@ class Cluster:
             return kept[0]
         answer = yield from self._begin([participant])
         known = answer["participants"][0]
-        if not (known["prepare"] or known.get("first")):
+        if not known["first"]:
             raise Refused(f"{participant} ({known['kind']}) cannot use your own transaction: use `add`", {})
         self.known.add(participant)
         identity = known.get("identity") or {}

@@ -1,7 +1,5 @@
 """What the cluster offers for carrying the votes of each database."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Mapping, Sequence
@@ -32,7 +30,7 @@ class Standing:
 
     def __init__(self) -> None:
         self.offer: Offer | str = ""
-        """The statements, or why there are none. A cluster of an earlier version does not say that."""
+        """The statements, or why there are none. It is empty until the cluster has answered."""
         self._due = -math.inf
         self._refused = 0.0
 
@@ -56,8 +54,6 @@ class Standing:
 
 class Offers:
     def __init__(self) -> None:
-        self.are_known = False
-        """Whether the cluster has shown that it knows of carried votes. An earlier version refuses their fields."""
         self._standings: dict[str, Standing] = {}
 
     def of(self, participant: str) -> Standing:
@@ -65,8 +61,6 @@ class Offers:
 
     def hear(self, participants: Sequence[Mapping[str, Any]]) -> None:
         """Takes the participants in an answer to `Begin`."""
-        databases = [said for said in participants if said.get("kind") in ("postgres", "mariadb")]
-        for said in databases:
-            self.of(said["name"]).hear(said)
-        if databases:
-            self.are_known = any(said.get("carried") or said.get("not_carried") for said in databases)
+        for said in participants:
+            if said["kind"] in ("postgres", "mariadb"):
+                self.of(said["name"]).hear(said)

@@ -1,7 +1,5 @@
 """The addresses of the replicas, and which one to ask next."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re
@@ -106,28 +104,22 @@ class Replicas:
 
 def is_shared() -> bool:
     """Whether the addresses come from the variable that the command line reads, too."""
-    return bool(os.environ.get("TRIUMVIR_REPLICAS")) and not older()
+    return bool(os.environ.get("TRIUMVIR_REPLICAS"))
 
 
 def configured() -> str:
-    return older() or os.environ.get("TRIUMVIR_REPLICAS") or DEFAULT
+    if text := os.environ.get("TRIUMVIR_REPLICAS"):
+        return text
+    # The application may have its own variable of this name, such as a count.
+    if all(map(ADDRESS.fullmatch, split(os.environ.get("REPLICAS", "")))):
+        raise ValueError("the variable REPLICAS is not read: rename it to TRIUMVIR_REPLICAS")
+    return DEFAULT
 
 
 def in_clear_text(given: Sequence[str] | None) -> str | None:
     """The first address that has `http://`."""
     text = configured() if given is None else given if isinstance(given, str) else ",".join(given)
     return next((one for one in map(str.strip, text.split(",")) if one.startswith("http://")), None)
-
-
-def older() -> str | None:
-    """The variable `REPLICAS`, unless the application has its own of this name."""
-    text = os.environ.get("REPLICAS")
-    return text if text and is_list(text) else None
-
-
-@functools.lru_cache(maxsize=16)
-def is_list(text: str) -> bool:
-    return all(map(ADDRESS.fullmatch, split(text)))
 
 
 def split(text: str) -> list[str]:

@@ -1,25 +1,17 @@
-"""What a client asks the cluster about sagas, as in docs/use/sagas-http.md. The fake replaces these methods."""
-
-from __future__ import annotations
+"""What a client asks the cluster about sagas, as in docs/use/sagas-http.md."""
 
 import json
 import uuid
 from urllib.parse import quote, urlencode
 
-from ..errors import NEEDS_LEVEL, Refused, Unknown
+from ..errors import Refused, Unknown
 from ..steps import Steps
-from . import released
-from .data import DEPLOY_LEVEL, FIELDS_LEVEL, VISIT_LEVEL, Document, Signal
+from .data import Document, Signal
 from .exchange import Cluster
 from .sending import CHANGING, RENEW_TIMEOUT, Call, Exchange, explain
 
 # For so many seconds a heartbeat is repeated, while its function waits.
 HEARTBEAT_PATIENCE = 1.0
-# By feature level, the fields of requests that older replicas do not know.
-NEWER_FIELDS = {
-    VISIT_LEVEL: ("history", "at_once", "per_second", "signals", "children"),
-    DEPLOY_LEVEL: ("overlap", "catch_up_millis", "prefix", "newest", "after_millis"),
-}
 
 
 class Requests:
@@ -31,19 +23,16 @@ class Requests:
         return self._change("PUT", path(name), f'{{"input":{input},"transaction":{json.dumps(txn)}}}', may_start=True)
 
     def signal(self, signal: Signal, txn: str | None) -> Steps[Document]:
-        where = f"{path(signal.saga)}/signals"
-        if signal.start is None and txn is None:
-            # Older clusters have only this form.
-            return self._change("POST", f"{where}/{signal.name}?id={quote(signal.id, safe='')}", signal.value)
         fields = f'"name":"{signal.name}","value":{signal.value},"id":{json.dumps(signal.id)}'
         start = "" if signal.start is None else f',"start":{{"input":{signal.start}}}'
         bound = "" if txn is None else f',"transaction":"{txn}"'
-        return self._change("POST", where, f"{{{fields}{start}{bound}}}", may_start=bool(start))
+        return self._change(
+            "POST", f"{path(signal.saga)}/signals", f"{{{fields}{start}{bound}}}", may_start=bool(start)
+        )
 
     def cancel(self, name: str) -> Steps[Document]:
-        # The id keeps a retry from undoing the saga's successor. Released replicas ignore it, so tries do not overlap.
-        where = f"{path(name)}/cancel?id={uuid.uuid4().hex}"
-        return self._ask(Exchange("change", "", "{}", self._cluster.patience, path=where, may_overlap=False))
+        # The id keeps a retry from undoing the saga's successor.
+        return self._change("POST", f"{path(name)}/cancel?id={uuid.uuid4().hex}", "{}")
 
     def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
         where = path(name) + waiting(wait)
@@ -51,7 +40,7 @@ class Requests:
 
     def find(self, query: Document) -> Steps[Document]:
         where = f"/v1/sagas?newest=true&ended=true&{urlencode(query, quote_via=quote)}"
-        return self._ask(Exchange("find", "", "", self._cluster.patience, method="GET", path=where), DEPLOY_LEVEL)
+        return self._ask(Exchange("find", "", "", self._cluster.patience, method="GET", path=where))
 
     def claim(self, kind: str, plan: str, wait: float) -> Steps[Document]:
         """Asks only one replica: between two tries, a worker must see that it is to stop."""
@@ -62,11 +51,10 @@ class Requests:
         return self._ask(Exchange("renew", "", body, RENEW_TIMEOUT, path=f"/v1/claims/{kind}/renew"))
 
     def heartbeat(
-        self, kind: str, attempt: str, progress: str | None, number: int | None, timeout: float | None = None
+        self, kind: str, attempt: str, progress: str | None, number: int, timeout: float | None = None
     ) -> Steps[Document]:
         given = "" if progress is None else f',"progress":{progress}'
-        numbered = "" if number is None else f',"number":{number}'
-        body = f'{{"attempt":"{attempt}"{given}{numbered}}}'
+        body = f'{{"attempt":"{attempt}"{given},"number":{number}}}'
         where = f"/v1/claims/{kind}/heartbeat"
         return self._ask(Exchange("heartbeat", "", body, HEARTBEAT_PATIENCE, path=where, timeout=timeout))
 
@@ -79,13 +67,13 @@ class Requests:
         fields = json.dumps({"cron": cron, "zone": zone, **policy})[1:-1]
         body, where = f'{{{fields},"input":{input}}}', f"/v1/schedules/{name}"
         exchange = Exchange("schedule", "", body, self._cluster.patience, method="PUT", path=where)
-        return self._ask(exchange, DEPLOY_LEVEL if policy else VISIT_LEVEL)
+        return self._ask(exchange)
 
     def pause_schedule(self, name: str, is_paused: bool) -> Steps[Document]:
         # A slow try could otherwise arrive after the opposite call.
         where = f"/v1/schedules/{name}/{'pause' if is_paused else 'resume'}"
         exchange = Exchange("schedule", "", "{}", self._cluster.patience, path=where, may_overlap=False)
-        return self._ask(exchange, DEPLOY_LEVEL)
+        return self._ask(exchange)
 
     def unschedule(self, name: str) -> Steps[Document]:
         return self._change("DELETE", f"/v1/schedules/{name}", "", "schedule")
@@ -94,11 +82,11 @@ class Requests:
         where = f"/v1/schedules/{kind}"
         return self._ask(Exchange("schedules", "", "", self._cluster.patience, method="GET", path=where))
 
-    def markers(self, level: int) -> Steps[Document]:
+    def markers(self) -> Steps[Document]:
         """Returns the SQL of local steps, by the kind of the database."""
         if not self._markers:
             exchange = Exchange("markers", "", "", self._cluster.patience, method="GET", path="/v1/markers")
-            self._markers = (yield from self._ask(exchange)) if level >= FIELDS_LEVEL else released.markers()
+            self._markers = yield from self._ask(exchange)
         return self._markers
 
     def _change(
@@ -108,16 +96,13 @@ class Requests:
             Exchange(call, "", body, self._cluster.patience, method=method, path=path, may_start=may_start)
         )
 
-    def _ask(self, exchange: Exchange, level: int = VISIT_LEVEL) -> Steps[Document]:
-        """The error names the feature level `level` if the cluster does not know the request."""
+    def _ask(self, exchange: Exchange) -> Steps[Document]:
         status, answer = yield from self._cluster.send(exchange)
         if status != 200 and exchange.in_doubt and exchange.call in CHANGING:
             # The refusal of a retry says nothing about an earlier request.
             raise Unknown(f"the change may be made, and the call can be retried: {explain(answer)}", answer)
         if status != 200:
-            is_older = answer.get("reason") in ("unknown-path", "feature-level")
-            is_older |= answer.get("field") in NEWER_FIELDS[level]
-            raise Refused(f"{NEEDS_LEVEL.format('this request', level)}: " * is_older + explain(answer), answer)
+            raise Refused(explain(answer), answer)
         return answer
 
 

@@ -1,7 +1,5 @@
 """Sends one request to the replicas until an answer is final. That is safe: the cluster applies it only once."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math
@@ -17,11 +15,10 @@ from urllib.parse import quote
 
 from ..errors import Error, Refused, Unavailable, Unknown
 from ..steps import Pause, Steps, Wait, running_loop
-from . import released
 from .connections import ANSWER_TIMEOUT, Answer, Connections, NoAnswer, Request
 from .replicas import Replicas
 
-Call = Literal[
+type Call = Literal[
     "begin",
     "commit",
     "abort",
@@ -37,7 +34,7 @@ Call = Literal[
     "turn",
 ]
 """All but the first three and the last are about sagas."""
-Reply = tuple[int, dict[str, Any]]
+type Reply = tuple[int, dict[str, Any]]
 
 # The calls that change something, so that an unanswered one leaves doubt.
 CHANGING = ("commit", "abort", "change", "schedule")
@@ -247,7 +244,7 @@ def read(answer: Answer, call: Call) -> dict[str, Any]:
     except ValueError:
         content = None
     if isinstance(content, dict) and (SIGNS[call] if answer.status < 300 else "retry") in content:
-        return content if answer.status < 300 else released.problem(content)
+        return content
     text = f"status {answer.status} without a document of Triumvir"
     if not 300 <= answer.status < 500 or answer.status in GATEWAY_FAILURES:
         raise NoAnswer(text)

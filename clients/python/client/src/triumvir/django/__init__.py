@@ -13,13 +13,12 @@ The setting `TRIUMVIR` may have the arguments of `triumvir.Triumvir`, such as `{
 """
 
 from .atomic import atomic, current
+from .checks import AtomicRequests  # noqa: F401
 from .middleware import AtomicRequestsMiddleware, non_atomic_requests
 from .mixin import BackendMixin
-from .requests import AtomicRequests
 from .settings import client
 
 __all__ = [
-    "AtomicRequests",
     "AtomicRequestsMiddleware",
     "BackendMixin",
     "atomic",

@@ -3,8 +3,6 @@
 The *host* is the connection of that block. Its branch begins in the open transaction, and only Django rolls it back.
 """
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections.abc import Callable, Iterator
@@ -19,7 +17,7 @@ from ..errors import NotPrepared
 from ..registered.independent import has_left, is_independent
 from ..transactions.context import around
 from . import demoted
-from .engines import is_ours, redirect, usual, wrapping
+from .engines import redirect, require, usual, wrapping
 from .errors import make_database_error
 from .scope import RolledBack, Scope, block
 from .settings import client, is_always_prompt
@@ -32,7 +30,7 @@ OUT_OF_ORDER = "a block or a savepoint of Django has ended before a block that b
 
 def find_host(aliases: list[str], *, must_be_outermost: bool) -> tuple[Any, str | None]:
     """The connection with an open block of Django, or else why such a block cannot be adopted."""
-    covered = [connections[alias] for alias in aliases]
+    covered = [require(connections[alias]) for alias in aliases]
     host = next(filter(in_own_block, covered), None)
     if host is None:
         return None, None
@@ -40,8 +38,6 @@ def find_host(aliases: list[str], *, must_be_outermost: bool) -> tuple[Any, str 
         return None, "another database has such a block, too"
     if host.vendor != "postgresql":
         return None, "only PostgreSQL can prepare a transaction that has begun as an ordinary one"
-    if not all(map(is_ours, covered)):
-        return None, "not all its databases have an engine from `triumvir.django.backends`"
     if not host.commit_on_exit:
         return None, "autocommit is off for this connection"
     if must_be_outermost:

@@ -1,13 +1,11 @@
 """The block and the decorator."""
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from django.db import connections
 from django.db.transaction import TransactionManagementError
@@ -23,13 +21,6 @@ from .retries import Retries
 from .scope import RolledBack, Scope
 from .settings import client, is_always_prompt, participants
 from .testcase import in_test_case, is_forbidden, received_in_test_case
-
-if TYPE_CHECKING:
-    from typing import ParamSpec
-
-    P = ParamSpec("P")
-
-R = TypeVar("R")
 
 
 class Thread(threading.local):
@@ -87,7 +78,7 @@ class atomic:
         self._retry = any(databases) if retry is None else retry
         self._once, self._lock = once, lock or {}
 
-    def __call__(self, work: Callable[P, R]) -> Callable[P, R]:
+    def __call__[**P, R](self, work: Callable[P, R]) -> Callable[P, R]:
         check_function(work, is_async=False)
         message_of = self._once
         if not (message_of is None or callable(message_of)):

@@ -1,7 +1,5 @@
 """Notices a write that Django commits by itself in a saga's step, and so again in each retry."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Iterator
@@ -23,7 +21,7 @@ from .settings import participants
 log = logging.getLogger("triumvir")
 
 # It says why a write on this connection of Django is not part of the step, if it is not.
-Fault = Callable[[Any], str | None]
+type Fault = Callable[[Any], str | None]
 # The steps that have had their warning.
 warned: set[str] = set()
 
@@ -55,7 +53,7 @@ def watching_participants(step: State, name: str, is_async: bool, fault: Fault) 
             if connection in own and WRITE.match(str(sql)):
                 step.doom(why)
                 raise NotPrepared(why)
-            # Released programs may make these other writes, which are correct if they are idempotent.
+            # These other writes are correct if they are idempotent.
             if name not in warned:
                 warned.add(name)
                 log.warning("%s: %s", name, why)

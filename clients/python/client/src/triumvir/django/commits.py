@@ -1,7 +1,5 @@
 """Reaches the table of one-phase commits through an alias."""
 
-from __future__ import annotations
-
 from django.db import connections
 
 from ..base import Client

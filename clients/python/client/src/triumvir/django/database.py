@@ -1,7 +1,5 @@
 """One database in the outermost block."""
 
-from __future__ import annotations
-
 import functools
 import warnings
 from collections.abc import Callable, Iterator
@@ -37,7 +35,6 @@ NOT_COVERED = "the transaction around it has begun without this database"
 @contextmanager
 def borrowing(connection: Any, opening: Any, terms: Loan, wrap: Callable[..., Any]) -> Iterator[None]:
     """The branch. The errors of its own statements get Django's classes, as those of a commit do."""
-    terms.is_managed = terms.is_closed_after = True
     block = blocks.block(terms, opening)
     with connection.wrap_database_errors, ExitStack() as changes:
         for name in ("init_connection_state", "is_usable") if connection.vendor == "postgresql" else ():

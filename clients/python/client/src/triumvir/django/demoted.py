@@ -1,7 +1,5 @@
 """Django would keep a connection to a read-only former primary, because that passes its health check."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 from weakref import WeakKeyDictionary

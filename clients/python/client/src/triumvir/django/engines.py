@@ -1,25 +1,31 @@
-"""How a block reaches a connection: through our backend, or else by changing Django's object.
-
-Earlier releases had no backends, so their programs need the second way.
-"""
-
-from __future__ import annotations
+"""How a block reaches a connection through `BackendMixin`."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from types import MethodType
 from typing import Any
 
+from django.core.exceptions import ImproperlyConfigured
 from django.db import Error
 
 from ..borrowed.branch import override
 from ..sql.mistakes import CLOSED
 from .mixin import BackendMixin
 
+NEEDS_ENGINE = "The database {!r} needs an engine with triumvir.django.BackendMixin."
+ENGINES = 'Set its ENGINE to "triumvir.django.backends.postgresql", ".mysql" or ".dummy", or use the mixin.'
+
+
+def require(connection: Any) -> Any:
+    """Returns the connection. A server does not run the system checks."""
+    if not is_ours(connection):
+        raise ImproperlyConfigured(f"{NEEDS_ENGINE.format(connection.alias)} {ENGINES}")
+    return connection
+
 
 def redirect(changes: ExitStack, connection: Any, **methods: Callable[..., Any]) -> None:
     """Until `changes` is closed, the connection calls these in place of its methods."""
-    override(changes, connection._triumvir.overrides if is_ours(connection) else connection, **methods)
+    override(changes, connection._triumvir.overrides, **methods)
 
 
 def keep_session(changes: ExitStack, connection: Any, refuse: Callable[[str], object]) -> None:
@@ -45,27 +51,21 @@ def end_session(connection: Any) -> None:
     try:
         connection.close()
     finally:
-        if is_ours(connection):
-            connection._triumvir.ended.add(driver)
-        else:
-            # To close, a cursor of mysqlclient asks for further results.
-            override(ExitStack(), driver, next_result=lambda: -1)
+        connection._triumvir.ended.add(driver)
 
 
 def present(connection: Any, name: str) -> Any:
     """The method that the connection calls now, whatever is redirected later."""
-    return connection._triumvir_method(name) if is_ours(connection) else getattr(connection, name)
+    return connection._triumvir_method(name)
 
 
 def usual(connection: Any, name: str) -> Any:
     """Django's own method."""
-    if is_ours(connection):
-        return getattr(super(BackendMixin, connection), name)
-    return getattr(type(connection), name).__get__(connection)
+    return getattr(super(BackendMixin, connection), name)
 
 
 def wrappers(connection: Any) -> Any:
-    """The list of functions around each statement."""
+    """The list of functions around each statement. A database that no block covers may have any engine."""
     return connection._triumvir.wrappers if is_ours(connection) else connection.execute_wrappers
 
 

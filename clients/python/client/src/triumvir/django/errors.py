@@ -2,8 +2,6 @@
 
 # mypy: allow-subclassing-any
 
-from __future__ import annotations
-
 from django.db import DatabaseError
 
 from .. import errors

@@ -1,7 +1,5 @@
 """The functions for `on_commit`. They stay in Django's list, where `captureOnCommitCallbacks` finds them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext

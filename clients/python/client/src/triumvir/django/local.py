@@ -1,7 +1,5 @@
 """Local steps of sagas with the ORM. Each runs in a block of Django's own `atomic`."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -25,7 +23,7 @@ from ..transactions.state import State
 from . import hooks
 from .atomic import _thread
 from .autocommit import check_not_independent
-from .engines import enter, keep_session, redirect, wrapping
+from .engines import enter, keep_session, redirect, require, wrapping
 from .scope import Scope
 from .settings import client, participants
 
@@ -61,7 +59,7 @@ class Django(Driver):
     shows_statements = True
 
     def __init__(self, held: Held) -> None:
-        self.held, self.alias, self.wrapper = held, held.source, connections[held.source]
+        self.held, self.alias, self.wrapper = held, held.source, require(connections[held.source])
         if not (held.terms.is_in_test or transaction.get_autocommit(self.alias)):
             raise NotPrepared(f"{self.alias}: a local step needs autocommit, which is off for this connection")
         self.atomic, self.watching, self.is_committed = ExitStack(), ExitStack(), False

@@ -1,15 +1,11 @@
 """ATOMIC_REQUESTS as one transaction over all databases that have this setting."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
-from typing import Any, TypeVar
+from contextlib import ExitStack
+from typing import Any
 
 from asgiref.sync import iscoroutinefunction
-from django.apps import apps
 from django.conf import settings
-from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.module_loading import import_string
@@ -17,8 +13,6 @@ from django.utils.module_loading import import_string
 from .atomic import atomic, scope_to_join
 from .engines import present, redirect
 from .settings import participants
-
-View = TypeVar("View", bound=Callable[..., Any])
 
 
 class AtomicRequestsMiddleware:
@@ -31,10 +25,6 @@ class AtomicRequestsMiddleware:
     def __init__(self, get_response: Callable[[Any], Any]) -> None:
         if [import_string(path) for path in settings.MIDDLEWARE[-1:]] != [type(self)]:
             raise ImproperlyConfigured("AtomicRequestsMiddleware must be the last entry of MIDDLEWARE")
-        if apps.is_installed("triumvir.django"):
-            raise ImproperlyConfigured(
-                'remove "triumvir.django.AtomicRequests" from INSTALLED_APPS: AtomicRequestsMiddleware replaces it'
-            )
         self._get_response = get_response
         self._blocks: dict[object, ExitStack] = {}
 
@@ -71,22 +61,6 @@ class AtomicRequestsMiddleware:
         return response
 
 
-def check_middleware(**_: object) -> list[Any]:
-    """This system check finds a project whose requests Django would commit one database at a time."""
-    aliases = [alias for alias in participants() if connections.settings.get(alias, {}).get("ATOMIC_REQUESTS")]
-    if len(aliases) < 2 or apps.is_installed("triumvir.django"):
-        return []
-    with suppress(IndexError, ImportError, TypeError):
-        if issubclass(import_string(settings.MIDDLEWARE[-1]), AtomicRequestsMiddleware):
-            return []
-    why = f"ATOMIC_REQUESTS commits {' and '.join(aliases)} one after the other, so a request can commit in only one."
-    hint = 'Add "triumvir.django.AtomicRequestsMiddleware" to the end of MIDDLEWARE.'
-    return [checks.Warning(why, hint, id="triumvir.W001")]
-
-
-checks.register(check_middleware)
-
-
 def answered(response: Any) -> Any:
     """A view that answers with an error does not claim that its work is committed."""
     if (scope := scope_to_join()) and getattr(response, "status_code", 0) >= 400:
@@ -94,7 +68,7 @@ def answered(response: Any) -> Any:
     return response
 
 
-def non_atomic_requests(view: View) -> View:
+def non_atomic_requests[View: Callable[..., Any]](view: View) -> View:
     """Exempts a view from ATOMIC_REQUESTS in all databases. Django's decorator does that for one."""
     for alias in connections:
         view = transaction.non_atomic_requests(alias)(view)

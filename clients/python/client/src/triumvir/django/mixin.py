@@ -1,7 +1,5 @@
 """What makes a database backend one of ours: a block can override some of its methods, and see its statements."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A one-phase commit at the end of the outermost block, while Django's blocks on the connections are still open."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import Any

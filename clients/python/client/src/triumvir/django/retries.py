@@ -1,7 +1,5 @@
 """Keeps a retry from doing twice what the rollback of an attempt does not take back."""
 
-from __future__ import annotations
-
 import functools
 import logging
 import threading
@@ -68,7 +66,7 @@ class Retries:
                         stack.enter_context(wrapping(connection, watch))
             yield
 
-    def check(self, instance: Any, alias: str) -> None:
+    def check(self, instance: Any) -> None:
         """An instance that gets the same values as in the failed attempt has not built on that."""
         if instance._state not in self._stale:
             return
@@ -79,9 +77,6 @@ class Retries:
                     f"this {type(instance).__name__} was saved by an attempt that was rolled back, so its `{name}` may "
                     "have been changed twice. Load it inside the function, or pass it as an argument"
                 )
-                if not is_ours(connections[alias]):
-                    # Programs for earlier releases may be correct, for example if the value is the time.
-                    return log.warning("%s", why)
                 self._state.doom(why)
                 raise NotPrepared(why)
 
@@ -110,10 +105,10 @@ def watched(
     if not scope.has(connection) and not has_left(state) and writes(connection, sql):
         note: Callable[[], None] = functools.partial(note_lasting, state, connection.alias)
         if not WRITE.match(str(sql)):
-            # Released programs are retried after these other writes, which is correct if they are idempotent.
+            # A retry after these other writes is correct if they are idempotent.
             note = functools.partial(retries.repeated.add, connection.alias)
         if connection.in_atomic_block and not was_in_block:
-            usual(connection, "on_commit")(note)
+            (usual(connection, "on_commit") if is_ours(connection) else connection.on_commit)(note)
         else:
             note()
     return execute(sql, *more)
@@ -123,9 +118,9 @@ def note_lasting(state: State, alias: str) -> None:
     state.retry.lasting = f"its write at {alias} is not part of the transaction, and would be done twice"
 
 
-def before_save(instance: Any, using: str, **_: object) -> None:
+def before_save(instance: Any, **_: object) -> None:
     if _thread.retries:
-        _thread.retries.check(instance, using)
+        _thread.retries.check(instance)
         # The save itself may fail.
         _thread.retries.note(instance)
 

@@ -1,7 +1,5 @@
 """Makes the databases of the outermost block behave like one: savepoints, `set_rollback` and `on_commit` cover all."""
 
-from __future__ import annotations
-
 import functools
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -26,7 +24,7 @@ from . import demoted, hooks, one_phase
 from .autocommit import NOT_INDEPENDENT, WRITE, check_not_independent
 from .commits import table_of
 from .database import NOT_COVERED, borrowing, opened
-from .engines import present, redirect, usual
+from .engines import present, redirect, require, usual
 from .settings import participant
 from .spans import Span
 
@@ -111,7 +109,7 @@ class Scope:
             if not self._connections:
                 raise ValueError("no database participates: see DATABASES and TRIUMVIR in the settings")
             if connections[DEFAULT_DB_ALIAS] not in self._connections:
-                self._stand_in(connections[DEFAULT_DB_ALIAS], self._connections[0])
+                self._stand_in(require(connections[DEFAULT_DB_ALIAS]), self._connections[0])
             yield
             if broken := [connection.alias for connection in self._connections if connection.needs_rollback]:
                 if failure := self._unnoticed():
@@ -159,7 +157,7 @@ class Scope:
         return connection in self._connections or bool(self.outer and self.outer.has(connection))
 
     def enlist(self, aliases: Iterable[str], lock: Mapping[str, Lock], once: Once | None = None) -> None:
-        for connection in (connections[alias] for alias in aliases):
+        for connection in (require(connections[alias]) for alias in aliases):
             if connection in self._connections:
                 continue
             if self.has(connection):

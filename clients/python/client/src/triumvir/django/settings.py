@@ -1,7 +1,5 @@
 """The setting `TRIUMVIR`."""
 
-from __future__ import annotations
-
 import functools
 import logging
 
@@ -20,6 +18,8 @@ log = logging.getLogger("triumvir")
 
 class Client(Triumvir):
     _has_warned = False
+    # An async step or view reaches the ORM only through the thread of `sync_to_async`.
+    _may_inherit = True
 
     def _table(self, name: str) -> CommitTable:
         alias = next((alias for alias, one in participants().items() if one == name), name)

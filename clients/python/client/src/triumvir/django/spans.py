@@ -5,8 +5,6 @@ ends with the PREPARE, because the application may use that connection before th
 databases has a block in only one. A *span* is a further block of Django, which leaves the connection alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any

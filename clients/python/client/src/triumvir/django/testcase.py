@@ -1,7 +1,5 @@
 """Blocks inside Django's tests."""
 
-from __future__ import annotations
-
 import inspect
 from collections import ChainMap
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """What a one-phase commit needs from a branch."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import Protocol
 

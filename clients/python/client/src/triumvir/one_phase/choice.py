@@ -1,7 +1,5 @@
 """Decides whether a transaction needs the cluster, and catches up on what it has left out if it does."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ..sql import UNLESS_BINARY_LOG, identity, notices

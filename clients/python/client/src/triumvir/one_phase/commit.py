@@ -1,7 +1,5 @@
 """Commits the only writer with its marker, and then ends the readers."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from .. import sql

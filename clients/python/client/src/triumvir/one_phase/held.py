@@ -1,7 +1,5 @@
 """The branch at a registered database, for a client that commits in one phase."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 
 from ..registered.held import Held

@@ -1,7 +1,5 @@
 """The table `triumvir_commit` of one database. It says how a commit has ended whose answer was lost."""
 
-from __future__ import annotations
-
 import functools
 import json
 import logging

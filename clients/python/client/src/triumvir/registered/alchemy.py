@@ -4,18 +4,17 @@ The handle is a subclass of the library's connection or session, and its events 
 asyncio run the same code, through `run_sync`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Connection, Engine, QueuePool, event, exc
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, sessionmaker
 
 from .. import background
 from ..sql.drivers import KINDS, first_value
@@ -44,7 +43,22 @@ ELSEWHERE = (
 names: WeakKeyDictionary[Engine, set[str]] = WeakKeyDictionary()
 
 
+class LendingMaker(sessionmaker[Session]):
+    """Stands for a framework's global session, whose engine is known only while the application runs."""
+
+    def watch(self, participant: str) -> None:
+        """Calls `watched_engine` before the global session sends a statement."""
+        raise NotImplementedError
+
+    def lending(self, session: Session, note: Callable[[str], None]) -> AbstractContextManager[None]:
+        """Makes the session of a block the global one. `note` takes a mistake that fails the transaction."""
+        raise NotImplementedError
+
+
 def register(participant: str, source: Any) -> Any:
+    if isinstance(source, LendingMaker):
+        source.watch(participant)
+        return source
     source = getattr(source, "session_factory", source)
     options = getattr(source, "kw", None)
     if not (hasattr(source, "dialect") and hasattr(source, "dispose")) and (options is None or options.get("binds")):
@@ -68,8 +82,7 @@ def watched_engine(participant: str, source: Any, given: Any = None) -> tuple[An
         event.listen(engine, "handle_error", failed)
         event.listen(engine, "commit", lambda connection: ending(connection, COMMITTED))
         event.listen(engine, "rollback", lambda connection: ending(connection, SESSION_ROLLED_BACK))
-    # A test gives no participant for an engine that is not registered.
-    names[engine].update(filter(None, [participant]))
+    names[engine].add(participant)
     return given, engine
 
 
@@ -79,8 +92,7 @@ def driver_of(connection: Any) -> Alchemy | None:
 
 def before(participants: set[str], connection: Any, _: Any, text: str, parameters: Any, context: Any, __: bool) -> Any:
     if not (driver := driver_of(connection)):
-        if participants:
-            check_stray(f"the engine of {', '.join(sorted(participants))}", participants)
+        check_stray(f"the engine of {', '.join(sorted(participants))}")
     elif not (context and context.execution_options.get("triumvir")):
         text = driver.before_statement(text, parameters)
     return text, parameters
@@ -121,6 +133,8 @@ class Level:
     """The savepoints from `begin()`."""
     has_written: bool = False
     mark: SessionMark | None = None
+    lent: ExitStack = field(default_factory=ExitStack)
+    """Ends the time in which the session is a framework's global one."""
 
     def begin(self, session: HeldSession) -> None:
         self.own, self.has_written = session.begin_nested(), False
@@ -391,6 +405,8 @@ class Alchemy(Carrier):
             level = Level()
             if self.session:
                 level.begin(self.session)
+                if isinstance(self.source, LendingMaker):
+                    level.lent.enter_context(self.source.lending(self.session, self.watch.note))
             self.levels.append(level)
             return self.handed
 
@@ -422,7 +438,7 @@ class Alchemy(Carrier):
             self.levels[-1].begun.append(savepoint)
             if self.session:
                 # It would send SAVEPOINT only with the first statement.
-                self.session.connection()
+                self.session.connection({"bind": self.own})
             self.watch.savepoints.open[-1].transaction_in = self.levels[-1]
         return savepoint
 
@@ -460,6 +476,8 @@ class Alchemy(Carrier):
                 if is_failed:
                     self.levels.pop()
                 raise
+            finally:
+                level.lent.close()
             self.levels.pop()
             if self.levels:
                 self.levels[-1].has_written = True
@@ -484,6 +502,8 @@ class Alchemy(Carrier):
     def release(self, close: bool) -> Any:
         def release() -> None:
             self.is_ending = True
+            for level in reversed(self.levels):
+                level.lent.close()
             try:
                 if close:
                     self.own.invalidate()

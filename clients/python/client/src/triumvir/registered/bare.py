@@ -1,7 +1,5 @@
 """The drivers for libraries that only send statements."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from typing import Any
@@ -113,6 +111,11 @@ class Psycopg(Bare):
     def commit(self) -> Steps[None]:
         yield self.connection.commit()
         yield from self.rollback()
+
+    def close(self) -> Any:
+        # With `close_returns`, a pool of psycopg would keep the session.
+        self.connection.pgconn.finish()
+        return super().close()
 
     def set_autocommit(self, value: bool) -> Any:
         if self.connection.autocommit == value:

@@ -1,7 +1,5 @@
 """One block `with transaction.at(name)` at a registered database."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -19,9 +17,6 @@ from .driver import Driver
 from .held import POLL, Held, abandon_all, prepare_all
 from .savepoints import Point, Span
 
-REGISTERED: Any = object()
-"""In place of a connection."""
-
 LATE = "its block has ended, so this connection may not be used any more. Open another block"
 UNFINISHED = "the block has ended between a BEGIN and its COMMIT"
 BUSY = (
@@ -32,6 +27,14 @@ BUSY = (
 BUSY_TIMEOUT = 5.0
 
 _leaving = threading.Lock()
+
+
+def refuse_passed(participant: str, connection: tuple[object, ...]) -> None:
+    if connection:
+        raise TypeError(
+            f"`at` takes no connection: give the client `databases={{{participant!r}: …}}`, and use what the block "
+            "hands out"
+        )
 
 
 class Block:

@@ -1,7 +1,5 @@
 """Carries the votes of the databases, and commits there. The steps are in docs/internals/carried-votes.md."""
 
-from __future__ import annotations
-
 from ..cluster.offers import Offer
 from ..steps import Beside, Steps, Together
 from ..transactions.branches import Branches
@@ -22,7 +20,7 @@ def prepare(transaction: Branches) -> Steps[list[Voter]]:
     yield from state.databases.reserve.give_back()
     voters = find_voters(transaction)
     if isinstance(voters, str):
-        request.not_carried = voters if state.cluster.offers.are_known else ""
+        request.not_carried = voters
         yield from prepare_all(state)
         return []
     digits = "".join(sorted(one.offer.voter for one in voters))
@@ -68,7 +66,7 @@ def obstacle(transaction: Branches) -> str | None:
     if state.step.millis:
         return "the transaction is a step of a saga"
     if state.databases.borrowed:
-        return "the transaction has a connection from Django or from the application"
+        return "the transaction has a connection from Django"
     if transaction.parts or state.commit.starts or state.commit.signals:
         return "the transaction has a part, or starts or signals a saga"
     if len(branches) > VOTERS_MAX:

@@ -1,7 +1,5 @@
 """The interface between the package and a library."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 

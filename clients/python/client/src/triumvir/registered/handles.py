@@ -1,7 +1,5 @@
 """What `at` hands out for psycopg, psycopg2, asyncpg, PyMySQL and mysqlclient: proxies that show each statement."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import AsyncIterator, Callable

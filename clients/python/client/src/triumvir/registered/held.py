@@ -1,7 +1,5 @@
 """The branch at a registered database, from the first block until the end of the transaction."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -3,8 +3,6 @@
 That work may wait in any pool, where the package cannot reach it. So the transaction around it gives way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -1,7 +1,5 @@
 """A transaction that its database commits without the cluster. It has the guards of any branch."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -3,12 +3,10 @@
 A driver's statements have no parameters, so all text that is not a checked word is written in hexadecimal.
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from .. import sql
 from ..causes import has_code
@@ -22,8 +20,6 @@ from ..transactions.terms import Terms
 from .driver import Driver
 from .held import Held
 from .local import LocalHeld
-
-T = TypeVar("T")
 
 PLACEHOLDER = re.compile(r"\{(\w+)\}")
 PLAIN = re.compile(r"[A-Za-z0-9_.-]*")
@@ -171,7 +167,7 @@ class Table:
 
         return self._alone(errand, change)
 
-    def _alone(self, errand: Errand, work: Callable[[LocalHeld], Steps[T]]) -> Steps[T]:
+    def _alone[T](self, errand: Errand, work: Callable[[LocalHeld], Steps[T]]) -> Steps[T]:
         """On a connection that has no work of the application."""
         txn, state = errand.txn, errand.new_state()
         held = self.hold(Terms(Branches(txn, txn, {}, {}, state), self.name, None, savepoint=False))

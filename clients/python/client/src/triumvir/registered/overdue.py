@@ -1,7 +1,5 @@
 """Takes the connections from a thread that hangs in a step. Its retries would wait for its locks, or drain the pool."""
 
-from __future__ import annotations
-
 from ..causes import has_code
 from ..steps import Steps
 from .bare import Bare

@@ -1,7 +1,5 @@
 """The savepoints on one connection, which blocks in several threads or tasks may share."""
 
-from __future__ import annotations
-
 import itertools
 from contextvars import ContextVar
 from dataclasses import dataclass, field

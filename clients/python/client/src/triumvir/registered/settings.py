@@ -3,8 +3,6 @@
 The release of a savepoint keeps them. So the package restores them when an inner transaction commits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,13 +1,11 @@
 """What can be registered as a database, and how a connection is taken from it."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from ..errors import Conflict
 from ..sql import opening
@@ -20,7 +18,6 @@ from .taken import unwatch, watched
 if TYPE_CHECKING:
     from .held import Held
 
-T = TypeVar("T")
 
 # For how many seconds a transaction that has a connection waits for another. Two may wait for each other's.
 POOL_TIMEOUT = 2.0
@@ -31,7 +28,7 @@ LENDING = ("connection", "getconn", "acquire")
 TAKING = (*LENDING, "execute", "fetch", "copy_")
 
 
-def guarded(pool: T) -> T:
+def guarded[T](pool: T) -> T:
     """Wraps a pool, or a function that connects, so that it refuses to be used inside a transaction.
 
     Register the result with the client, and use it in all other code. A query past `transaction.at` is then an error,
@@ -72,8 +69,8 @@ class Guarded:
         return self
 
 
-def checked(method: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
-    check_stray("a guarded pool", set())
+def checked[T](method: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+    check_stray("a guarded pool")
     return method(*args, **kwargs)
 
 
@@ -177,6 +174,11 @@ def take(name: str, source: Any, timeout: float, *, is_async: bool) -> Steps[Dri
         found, give_back = yield from call(source, is_async=is_async)
     if isinstance(found, Driver):
         return found
+    if hasattr(type(found), "ensure_closed"):
+        yield give_back()
+        raise TypeError(
+            f"{name}: asyncmy and aiomysql work only below SQLAlchemy: register an engine or a sessionmaker"
+        )
     kind: type[Bare] | None = driver_for(found)
     if not kind:
         yield give_back()

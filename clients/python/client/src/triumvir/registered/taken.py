@@ -1,7 +1,5 @@
 """Refuses writes inside a transaction on connections that were taken from a guarded pool before it."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import sys
@@ -108,13 +106,11 @@ def refusing(usual: type, with_text: tuple[str, ...]) -> type:
 def checked(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(method)
     def call(target: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if states := [entry.transaction._state for entry in around()]:
+        if any(around()):
             statement = args[0] if args else next(filter(None, map(kwargs.get, TEXT_NAMES)), None)
             is_mysql = hasattr(getattr(target, "connection", None), "cursorclass")
             if name in WITHOUT_TEXT or may_write(text_of(statement, target), is_mysql):
-                # The application may have passed this connection to a block, behind any proxy.
-                passed = {participant for state in states for participant in [*state.databases.borrowed]}
-                check_stray("a connection that was taken from a guarded pool", passed)
+                check_stray("a connection that was taken from a guarded pool")
         return method(target, *args, **kwargs)
 
     return call

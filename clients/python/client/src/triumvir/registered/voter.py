@@ -1,7 +1,5 @@
 """A branch whose vote this process carries. The statements are the cluster's. See docs/internals/carried-votes.md."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

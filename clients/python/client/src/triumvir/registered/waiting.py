@@ -3,8 +3,6 @@
 The server keeps such a session even if its client has gone. With asyncio, each timeout would leave one more behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import re

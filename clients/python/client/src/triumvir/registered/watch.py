@@ -4,8 +4,6 @@ A transaction inside a block becomes a savepoint. In PostgreSQL, the guard is se
 takes the snapshot, so that LOCK TABLE can come before that.
 """
 
-from __future__ import annotations
-
 import re
 from asyncio import CancelledError
 from typing import TYPE_CHECKING, Any, NoReturn

@@ -1,7 +1,5 @@
 """Sagas for programs with asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import sys

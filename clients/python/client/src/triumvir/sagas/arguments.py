@@ -1,7 +1,5 @@
 """What the function of a step or a call gets."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 
@@ -12,7 +10,7 @@ from .attempt import Attempt
 from .base import BaseSaga, kind_of
 from .heartbeats import Heartbeats
 
-MISSING: Any = object()
+MISSING = sentinel("MISSING")
 
 
 class Context:
@@ -33,7 +31,7 @@ class Context:
         """In a compensation, the `key` that its step had."""
         self.given_up = bool(claim.get("given_up"))
         """In a compensation, whether its call was given up. That may or may not have had its effect."""
-        self.visit: int = claim.get("visit") or 1
+        self.visit: int = claim["visit"]
         """How often the saga has come to this step, from 1."""
         self.now: datetime = attempt.began
         """The cluster's time at the beginning of the attempt, in UTC."""
@@ -79,12 +77,14 @@ class Context:
         self._choice.start_child(kind_of(saga), key, input)
 
 
-class Call(Context):
-    """An attempt at a call of an ordinary API. Send it `key`. A call has no parts."""
-
+class CallContext(Context):
     def __init__(self, requests: Requests, attempt: Attempt) -> None:
         super().__init__(attempt)
         self._heartbeats = Heartbeats(requests, attempt)
+
+
+class Call(CallContext):
+    """An attempt at a call of an ordinary API. Send it `key`. A call has no parts."""
 
     def heartbeat(self, progress: object = KEEP) -> None:
         """Gives the attempt its whole timeout again, and leaves `progress` for the next one.
@@ -95,8 +95,8 @@ class Call(Context):
         run(self._heartbeats.beat(progress))
 
 
-class AsyncCall(Call):
-    """A `Call` for asyncio. It is a subclass, because programs of earlier releases declare their argument as `Call`."""
+class AsyncCall(CallContext):
+    """A `Call` for asyncio."""
 
-    async def heartbeat(self, progress: object = KEEP) -> None:  # type: ignore[override]
+    async def heartbeat(self, progress: object = KEEP) -> None:
         await run_async(self._heartbeats.beat(progress))

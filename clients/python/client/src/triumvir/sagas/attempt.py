@@ -1,7 +1,5 @@
 """One attempt at a step, and what becomes of its function's result."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys
@@ -11,8 +9,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Any
 
-from ..cluster import released
-from ..cluster.data import DATA_MAX, DEPLOY_LEVEL, ENCODER, EPOCH, MILLISECOND, VISIT_LEVEL, Document, written
+from ..cluster.data import DATA_MAX, ENCODER, EPOCH, MILLISECOND, Document, written
 from ..errors import Interrupted, Malformed, NotPrepared, Refused, Unavailable
 from ..ids import checked_id
 from ..steps import Steps
@@ -20,7 +17,7 @@ from ..transactions.branches import Branches
 from ..transactions.release import accepted_refusal, asked_later
 from ..transactions.state import Databases, SagaStep, State
 from ..transactions.turns import Turns
-from .choice import Choice, too_old
+from .choice import Choice
 from .plan import Plan
 from .runs import Run
 
@@ -52,10 +49,9 @@ class Attempt:
             is_call=self.is_call,
             acts_alone=self.is_call or self.database is not None,
             failures=claim["failures"],
-            level=released.feature_level(claim),
             end_run=run.report if run else None,
         )
-        self.began = EPOCH + MILLISECOND * claim.get("now_millis", time.time() * 1000)
+        self.began = EPOCH + MILLISECOND * claim["now_millis"]
         self.choice = Choice(plan, state, self.began, is_undo=claim["undo"])
         self.marker = "null"
         """What the function has returned and chosen, as a marker holds it."""
@@ -69,7 +65,7 @@ class Attempt:
         if self.database is not None:
             own = State(
                 state.cluster,
-                is_strict=True,
+                has_registered=True,
                 step=SagaStep(state.step.millis),
                 databases=Databases(local=self.database),
             )
@@ -158,8 +154,6 @@ class Attempt:
         if not marker.startswith(CHOSEN):
             json.loads(marker)
             self.state.commit.report = f'{{"result":{marker}}}'
-        elif self.state.step.level < VISIT_LEVEL:
-            raise too_old("the choice in the marker of this step")
         elif isinstance(fields := json.loads(report := marker.removeprefix(CHOSEN)), dict) and fields:
             self.state.commit.report = report.strip()
         else:
@@ -167,9 +161,7 @@ class Attempt:
 
     def _check_room(self, result: str) -> None:
         """The cluster would refuse the result of a local step only after its commit."""
-        free = {self.claim["step"]}
-        if self.state.step.level >= DEPLOY_LEVEL:
-            free.update(name for name, step in self._steps.items() if step["kind"] == "wait")
+        free = {self.claim["step"], *(name for name, step in self._steps.items() if step["kind"] == "wait")}
         others = (value for step, value in self.claim["results"].items() if step not in free)
         earlier = (one for one in (self.claim["input"], *others) if one is not None)
         size = sum(len(text.encode(errors="replace")) for text in (result, *map(ENCODER.encode, earlier)))

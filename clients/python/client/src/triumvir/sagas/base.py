@@ -1,12 +1,10 @@
 """What sagas and their handles have in common for threads and for asyncio."""
 
-from __future__ import annotations
-
 import logging
 import math
 import time
 from collections.abc import Sequence
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from ..base import Client
 from ..cluster.data import (
@@ -31,8 +29,7 @@ from ..transactions.branches import Branches
 from .description import Overlap, SagaDescription, Schedule, described, scheduled
 from .plan import REFUSE, Plan
 
-C = TypeVar("C", bound=Client)
-End = Literal["done", "undone"]
+type End = Literal["done", "undone"]
 
 log = logging.getLogger("triumvir")
 
@@ -44,7 +41,7 @@ DENIED_PAUSE = 0.5
 NOT_TAKEN = ("TV0063", "TV0064", "TV0065")
 
 
-class BaseSaga(Generic[C]):
+class BaseSaga[C: Client]:
     def __init__(self, client: C, plan: Plan) -> None:
         self._client, self._plan = client, plan
 
@@ -153,7 +150,7 @@ def send_from_step(signal: Signal, step: Branches) -> Steps[Refused | None]:
     return None
 
 
-class BaseHandle(Generic[C]):
+class BaseHandle[C: Client]:
     def __init__(self, saga: BaseSaga[C], key: Key) -> None:
         self._client, self._requests = saga._client, saga._client._sagas
         self.name = saga_name(saga._plan.kind, key)

@@ -1,24 +1,18 @@
 """What a step chooses to follow it: the next step, its time, and children."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
 
-from ..cluster.data import TIME_MAX, VISIT_LEVEL, Duration, Key, delay, millis_of, saga_name, word, written
-from ..errors import TOO_OLD, Malformed, Refused
+from ..cluster.data import TIME_MAX, Duration, Key, delay, millis_of, saga_name, word, written
+from ..errors import Malformed
 from ..transactions.state import State
 from .plan import Plan
 
 CHILDREN_MAX = 1000
 INPUTS_MAX = 1 << 20
 END = ',"end":true'
-
-
-def too_old(what: str) -> Refused:
-    return Refused(TOO_OLD.format(what), {})
 
 
 class Choice:
@@ -77,13 +71,10 @@ class Choice:
     def _choosing(self, method: str) -> Iterator[None]:
         self._state.check_open()
         try:
-            if self._state.step.level < VISIT_LEVEL:
-                raise too_old(f"`{method}`")
             if self._is_undo:
                 raise TypeError(f"a compensation cannot call `{method}`: the saga goes back the way that it has come")
             yield
         except Exception as error:
             self._mistake = error
-            if self._state.step.level >= VISIT_LEVEL:
-                self._state.step.note_wrong_result(error, is_undo=self._is_undo)
+            self._state.step.note_wrong_result(error, is_undo=self._is_undo)
             raise

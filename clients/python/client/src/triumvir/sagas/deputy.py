@@ -4,8 +4,6 @@ Compiled code can hold the interpreter's lock for seconds. A step would then onl
 effect again. The worker keeps a note with its running calls in a file, and the deputy acts when that note gets old.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import logging

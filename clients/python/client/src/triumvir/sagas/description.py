@@ -1,14 +1,11 @@
 """What the cluster says about a saga or a schedule."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal
 
-from ..cluster import released
 from ..cluster.data import Document
 
-Overlap = Literal["allow", "skip", "wait"]
+type Overlap = Literal["allow", "skip", "wait"]
 
 
 @dataclass(frozen=True)
@@ -122,7 +119,7 @@ def known(kind: type, answer: Document) -> Document:
 def described(answer: Document) -> SagaDescription:
     kinds: dict[str, type] = {"failed": FailedAttempt, "queued": QueuedSignal, "children": Child}
     lists = {name: [kind(**known(kind, one)) for one in answer.get(name) or ()] for name, kind in kinds.items()}
-    return SagaDescription(**known(SagaDescription, {**released.description(answer), **lists}))
+    return SagaDescription(**known(SagaDescription, {**answer, **lists}))
 
 
 def scheduled(answer: Document) -> list[Schedule]:

@@ -1,7 +1,5 @@
 """The heartbeats of one attempt at a call."""
 
-from __future__ import annotations
-
 import logging
 import math
 import threading
@@ -9,11 +7,10 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ..cluster.data import FIELDS_LEVEL, KEEP, VISIT_LEVEL, incurable, written
+from ..cluster.data import KEEP, incurable, written
 from ..cluster.requests import Requests
 from ..errors import DENIED, Error, Interrupted, Refused, Unavailable
 from ..steps import Steps
-from .choice import too_old
 
 if TYPE_CHECKING:
     from .attempt import Attempt
@@ -38,8 +35,6 @@ class Heartbeats:
         attempt.state.step.before_abort = self._flush
 
     def beat(self, progress: object) -> Steps[None]:
-        if self._attempt.state.step.level < VISIT_LEVEL:
-            raise too_old("`heartbeat`")
         if progress is not KEEP:
             with incurable():
                 self._unsent = self._attempt.state.step.progress = written("the progress", progress)
@@ -51,11 +46,11 @@ class Heartbeats:
             self._attempt.state.step.is_handed_back = True
             self._check()
 
-    def _take(self) -> tuple[str | None, int | None]:
+    def _take(self) -> tuple[str | None, int]:
         """Numbers the next heartbeat, so that the cluster ignores its progress if it arrives after a later one."""
         with self._mutex:
             self._number += 1
-            return self._unsent, self._number if self._attempt.state.step.level >= FIELDS_LEVEL else None
+            return self._unsent, self._number
 
     def _send(self) -> Steps[None]:
         progress, number = self._take()

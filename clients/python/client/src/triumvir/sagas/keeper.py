@@ -3,8 +3,6 @@
 It has a thread of its own, also with asyncio, so that it waits for no step.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import threading
@@ -13,7 +11,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
 from ..base import Client
-from ..cluster.data import LEASE_LEVEL
 from ..errors import Error
 from ..steps import Steps, run
 from . import deputy
@@ -109,24 +106,18 @@ class Keeper:
     def before_call(self, slot: Slot, attempt: Attempt) -> Steps[None]:
         """While another function has blocked the worker, the attempt may have come and lost its lease."""
         self._tell_deputy()
-        if attempt.state.step.level >= LEASE_LEVEL and time.monotonic() - slot.asked > self._lease * STALE_AFTER:
+        if time.monotonic() - slot.asked > self._lease * STALE_AFTER:
             with suppress(Error):
                 if (yield from self._client._sagas.renew(self._kind, [attempt.transaction.id]))["lost"]:
                     attempt.is_lost, attempt.overdue = True, TAKEN_BACK
 
     def _calls(self) -> dict[str, float]:
         running = (slot.attempt for slot in [*self.slots])
-        return {
-            one.transaction.id: one.deadline
-            for one in running
-            if one and one.is_call and one.state.step.level >= LEASE_LEVEL
-        }
+        return {one.transaction.id: one.deadline for one in running if one and one.is_call}
 
     def _renew(self) -> None:
         now, running = time.monotonic(), (slot.attempt for slot in [*self.slots])
-        leased = [
-            one for one in running if one and one.state.step.level >= LEASE_LEVEL and not (one.is_lost or one.overdue)
-        ]
+        leased = [one for one in running if one and not (one.is_lost or one.overdue)]
         if all(now - one.renewed < self._lease * RENEW_AFTER for one in leased):
             return
         leased = sorted(leased, key=lambda one: one.renewed)[:RENEWED_MAX]

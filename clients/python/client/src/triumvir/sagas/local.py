@@ -1,7 +1,5 @@
 """The course of an attempt at a local step, as in docs/internals/local-steps.md."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Callable, Collection

@@ -3,8 +3,6 @@
 The cluster hands out the SQL.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -34,7 +32,7 @@ class Marker(NamedTuple):
 
 
 class Database(Table):
-    """One for each worker. The fake has its own."""
+    """One for each worker. A test that is rolled back has its own."""
 
     subject = "this step"
     writes_markers = True
@@ -57,7 +55,7 @@ class Database(Table):
 
     def set_up(self, attempt: Attempt) -> Steps[str]:
         """Finds or creates the table."""
-        self.sql = yield from self.requests.markers(attempt.state.step.level)
+        self.sql = yield from self.requests.markers()
         return (yield from self._find_or_create(errand_of(attempt)))
 
     def missing(self, failure: Exception | None) -> Exception:

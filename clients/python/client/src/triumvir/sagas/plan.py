@@ -1,14 +1,12 @@
 """The steps that an application declares for a kind of sagas."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import json
 from annotationlib import Format
 from collections.abc import Callable, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypedDict, overload
 
 from ..cluster.data import TIME_MAX, Duration, count, millis, word, written
 from ..errors import Malformed
@@ -17,8 +15,6 @@ from ..transactions.decorating import check_function
 if TYPE_CHECKING:
     from typing import Unpack
 
-A = TypeVar("A")
-R = TypeVar("R")
 
 STEPS_MAX = 32
 OTHERWISE_MAX = 256
@@ -28,10 +24,8 @@ ATTEMPTS_MAX = 1_000_000
 VERSION_MAX = 2**32 - 1
 SIGNALS_MAX = 32
 LIMIT_MAX = 100_000
-# The fields that the replicas of 634e3262 know in a claim, and in each of its steps.
-OLDER_FIELDS = {"steps", "within_millis", "name", "kind", "undo", "pivot", "retired", "timeout_millis", "otherwise"}
 # The default of `otherwise`, because `None` is a value.
-REFUSE: Any = object()
+REFUSE = sentinel("REFUSE")
 # The cluster's default.
 TIMEOUT_MILLIS = 10_000
 
@@ -167,13 +161,6 @@ class Plan:
         calls = (step for step in self.steps.values() if step["kind"] == "call")
         return max((float(call.get("timeout_millis", TIMEOUT_MILLIS)) / 1000 for call in calls), default=0)
 
-    def suits_older_replicas(self) -> bool:
-        """Those of 634e3262."""
-        steps = self.steps.values()
-        if self.databases or any("otherwise" in step and "within_millis" not in step for step in steps):
-            return False
-        return all(fields.keys() <= OLDER_FIELDS for fields in (self._fields, *steps))
-
     def _add(self, name: str, kind: str, fields: dict[str, Any]) -> None:
         self._check_open()
         if word("a step's name", name) in self.steps:
@@ -216,7 +203,7 @@ def without_unset(**fields: Any) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value}
 
 
-class Declared(Generic[A, R]):
+class Declared[A, R]:
     """The function of a step or a call."""
 
     def __init__(self, plan: Plan, name: str, function: Callable[[A], R]) -> None:
@@ -232,7 +219,7 @@ class Declared(Generic[A, R]):
         return function
 
 
-class DeclaredLocal(Generic[A, R]):
+class DeclaredLocal[A, R]:
     """The function of a local step."""
 
     def __init__(self, plan: Plan, name: str, function: Callable[[A, Any], R]) -> None:
@@ -248,7 +235,7 @@ class DeclaredLocal(Generic[A, R]):
         return function
 
 
-class Decorator(Generic[A, R]):
+class Decorator[A, R]:
     """`@saga.step` and `@saga.call`, with or without options."""
 
     def __init__(self, plan: Plan, kind: str) -> None:
@@ -269,7 +256,7 @@ class Decorator(Generic[A, R]):
         return declare if function is None else declare(function)
 
 
-class LocalDecorator(Generic[A, R]):
+class LocalDecorator[A, R]:
     """`@saga.local("stock")`."""
 
     def __init__(self, plan: Plan) -> None:

@@ -1,7 +1,5 @@
 """An attempt that goes through several local steps and reports once, as in docs/internals/local-steps.md."""
 
-from __future__ import annotations
-
 import functools
 import json
 import logging

@@ -1,7 +1,5 @@
 """Sagas for programs with threads."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 import threading

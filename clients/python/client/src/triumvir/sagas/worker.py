@@ -1,7 +1,5 @@
 """How a worker gets its attempts, and when it stops."""
 
-from __future__ import annotations
-
 import functools
 import logging
 import math
@@ -15,7 +13,7 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from ..base import Client
-from ..cluster.data import LEASE_LEVEL, Document, Duration
+from ..cluster.data import Document, Duration
 from ..cluster.exchange import PAUSE, PAUSE_MAX
 from ..errors import Unavailable
 from ..steps import SHIELD_SECONDS, Pause, Steps, Wait
@@ -87,7 +85,7 @@ class Worker:
             following = self._attempt(claim, run)
             following.renewed, attempt.state.step.is_passed = attempt.renewed, True
             slot.attempt = following
-        elif attempt.state.step.level >= LEASE_LEVEL:
+        else:
             attempt.state.commit.next_claim, slot.is_text_out = self._claims.for_commit(slot.text), True
             slot.asked = time.monotonic()
 
@@ -126,7 +124,6 @@ class Worker:
         if "id" not in answer:
             return None
         attempt = self._attempt(answer, Run(answer) if (answer.get("local") or {}).get("ahead") else None)
-        self._claims.level = attempt.state.step.level
         slot.attempt, slot.text, slot.is_text_out = attempt, new_text(), False
         if attempt.run:
             self._reporter.watch(attempt.run)

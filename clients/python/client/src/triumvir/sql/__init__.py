@@ -1,7 +1,5 @@
 """The statements around the application's work. `POST /v1/transactions` returns the same ones, without the settings."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ..transactions.terms import PROMPT, Terms
@@ -10,7 +8,7 @@ GUARD_TEXT = "COMMIT inside a distributed transaction"
 LATE_LOCK_TEXT = "LOCK TABLE after the snapshot"
 XA_FORMAT = 1414943281
 # One row if the transaction has changed or locked a row in PostgreSQL.
-HAS_CHANGES = "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL"
+
 
 # No database sees a deadlock that spans two of them. Only a timeout ends it. These replace the servers' defaults.
 POSTGRES_TIMEOUT = "SELECT set_config('lock_timeout', '5s', true) WHERE current_setting('lock_timeout') = '0'"

@@ -1,7 +1,5 @@
 """Limits the sessions that MariaDB or MySQL keeps for its standby server after their callers have given up."""
 
-from __future__ import annotations
-
 from ..errors import Conflict
 from ..steps import Steps
 from .identity import Ask

@@ -1,7 +1,5 @@
 """Reads the state of a connection of any supported driver, without a statement."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

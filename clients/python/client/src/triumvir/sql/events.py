@@ -4,8 +4,6 @@ A cache that is invalidated earlier is filled with the old row again. Listeners 
 session's own commit: their notes in the session, and the values of its objects.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,7 +20,7 @@ COMMIT, ROLLBACK = "after_commit", "after_rollback"
 EVENTS = (COMMIT, ROLLBACK, "after_soft_rollback", "after_transaction_end")
 OF_LIBRARY = {*dir(Session())}
 
-Notes = tuple[dict[Any, Any], dict[str, Any]]
+type Notes = tuple[dict[Any, Any], dict[str, Any]]
 
 
 def hold_back(session: Session, state: State, call: Callable[[Callable[[], None]], Any]) -> None:

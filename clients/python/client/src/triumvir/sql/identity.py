@@ -3,8 +3,6 @@
 Work in any other database would stay prepared for ever, and a local step would miss its marker there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -15,7 +13,7 @@ from ..steps import Steps
 from ..transactions.terms import Terms
 from .drivers import session_of
 
-Ask = Callable[[str], Steps[Any]]
+type Ask = Callable[[str], Steps[Any]]
 # The errors that say that a privilege is missing.
 DENIED = ("42501", 1044, 1142, 1143, 1227, 1370)
 

@@ -5,8 +5,6 @@ row that is committed means `AlreadyDone`. A holder that stays prepared has prob
 always safe: the cluster aborts nothing that is committed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import time

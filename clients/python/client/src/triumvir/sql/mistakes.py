@@ -1,7 +1,5 @@
 """The mistakes that an application can make in a block, and the errors with which a server shows them."""
 
-from __future__ import annotations
-
 from ..causes import mysql_number, sqlstate
 from . import GUARD_TEXT, LATE_LOCK_TEXT
 

@@ -1,7 +1,5 @@
 """The warnings of PostgreSQL. Only a warning shows that a COMMIT has stopped waiting for the standby server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any

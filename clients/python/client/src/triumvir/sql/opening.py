@@ -3,8 +3,6 @@
 The server's timeouts do not apply yet, and there is no query to cancel. So the package breaks the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Tells what a statement of the application does to its transaction."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable

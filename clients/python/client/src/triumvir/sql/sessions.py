@@ -1,7 +1,5 @@
 """The marks for SQLAlchemy's sessions, which send SAVEPOINT only with their next statement."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from sqlalchemy import event

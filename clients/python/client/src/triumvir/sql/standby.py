@@ -1,7 +1,5 @@
 """Finds out whether a commit has reached the synchronous standby server, as in docs/internals/durability.md."""
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Any, NamedTuple, Protocol

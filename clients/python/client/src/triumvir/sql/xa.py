@@ -1,7 +1,5 @@
 """Starts, rolls back or restarts an XA transaction of MariaDB or MySQL."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

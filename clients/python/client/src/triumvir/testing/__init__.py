@@ -1,4 +1,4 @@
-"""For tests of applications: the engine in one process, a cluster of three, and the fake of earlier releases.
+"""For tests of applications: the engine in one process, a cluster of three, and a fake for transactions.
 
 pytest has them as fixtures: `triumvir_server`, `triumvir_cluster` and `triumvir_fake`.
 """

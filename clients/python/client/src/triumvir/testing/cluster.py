@@ -1,7 +1,5 @@
 """Runs a cluster on this machine with `triumvir dev`."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil
@@ -95,12 +93,12 @@ def options(participants: Mapping[str, str], outboxes: Mapping[str, Sequence[str
 @contextmanager
 def as_default(replicas: Sequence[str]) -> Iterator[None]:
     """Clients without `replicas` use these, without credentials."""
-    before = {name: os.environ.pop(name, None) for name in ("REPLICAS", "CREDENTIALS", "TRIUMVIR_CREDENTIALS")}
-    os.environ["REPLICAS"] = ",".join(replicas)
+    before = {name: os.environ.pop(name, None) for name in ("TRIUMVIR_REPLICAS", "TRIUMVIR_CREDENTIALS")}
+    os.environ["TRIUMVIR_REPLICAS"] = ",".join(replicas)
     try:
         yield
     finally:
-        os.environ.pop("REPLICAS", None)
+        os.environ.pop("TRIUMVIR_REPLICAS", None)
         os.environ.update({name: value for name, value in before.items() if value is not None})
 
 

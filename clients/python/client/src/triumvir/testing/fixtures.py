@@ -1,7 +1,5 @@
 """The fixtures for pytest. It finds them as soon as this package is installed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import pytest

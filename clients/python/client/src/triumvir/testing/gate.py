@@ -4,8 +4,6 @@ A test that has a transaction shares its connections with the steps. So those ru
 test waits for them. None can meet a query of the test, or commit after its rollback.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time
@@ -13,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 from ..cluster.exchange import ABORT_PATIENCE
 from ..errors import Error
@@ -23,8 +21,6 @@ from ..sagas.attempt import Attempt
 from ..sagas.keeper import Slot
 from ..sagas.worker import Worker
 from ..steps import Pause, Steps, run, run_async
-
-T = TypeVar("T")
 
 NOT_RUN = {"error": "under a test's transaction, steps run only during `advance`, `wait` and `describe`"}
 
@@ -50,15 +46,15 @@ class Gate:
         self._lock, self._waiters = threading.Lock(), 0
         self._running: list[Attempt] = []
 
-    def send(self, usual: Callable[..., T], *given: Any) -> T:
+    def send[T](self, usual: Callable[..., T], *given: Any) -> T:
         """A TestCase shows only in its own thread, at the latest when that starts a saga."""
         self._look_for_test_case()
         return usual(*given)
 
-    def describe(self, usual: Callable[..., Steps[T]], *given: Any) -> Steps[T]:
+    def describe[T](self, usual: Callable[..., Steps[T]], *given: Any) -> Steps[T]:
         return self.open_during(usual, *given) if self.is_needed else usual(*given)
 
-    def open_during(self, usual: Callable[..., Steps[T]], *given: Any) -> Steps[T]:
+    def open_during[T](self, usual: Callable[..., Steps[T]], *given: Any) -> Steps[T]:
         """Then it waits for the savepoints and the functions for `on_commit`, which end after the server's answer."""
         if _is_in_step.get() or is_inside_work():
             return (yield from usual(*given))

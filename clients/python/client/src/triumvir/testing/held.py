@@ -1,7 +1,5 @@
 """A test's branch at a registered database, which is committed directly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from unittest.mock import NonCallableMock

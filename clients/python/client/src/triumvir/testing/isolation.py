@@ -1,7 +1,5 @@
 """A savepoint cannot have its own isolation level. So under a test's transaction, the choice of one has no effect."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,33 +1,23 @@
 """Work that a test does not prepare. It stays on its connection until its transaction ends."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator, MutableMapping
+from collections.abc import Callable, Iterator, MutableMapping
 from contextlib import (
-    AbstractAsyncContextManager,
     AbstractContextManager,
-    AsyncExitStack,
     ExitStack,
-    asynccontextmanager,
     contextmanager,
 )
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
-from ..borrowed import blocks
-from ..borrowed.branch import Branch, Loan
-from ..client import Triumvir as Triumvir
+from ..borrowed.branch import Loan
 from ..errors import AlreadyDone, Conflict
-from ..sagas.markers import Marker
 from ..steps import Steps, run_async, running_loop
 from ..transactions.branches import Branches
 from ..transactions.terms import Terms
 from . import plain
-
-C = TypeVar("C")
 
 
 class KeptWork:
@@ -40,37 +30,19 @@ class KeptWork:
         self._lock = threading.Lock()
         self._held: dict[str, list[Waiting]] = {}
         self._aborted: set[str] = set()
-        self._markers: dict[str, Marker] = {}
 
     @contextmanager
-    def _branch(self, terms: Loan, connection: AbstractContextManager[C], known: blocks.Known) -> Iterator[C]:
+    def _branch[C](self, terms: Loan, connection: AbstractContextManager[C]) -> Iterator[C]:
         terms.is_in_test = True
         with ExitStack() as block:
             opened = block.enter_context(connection)
-            terms.opened(connection, opened)
-            branch = plain.branch(opened, terms, known)
+            branch = plain.branch(opened, terms)
             with branch.block():
                 self._take_message(terms)
                 branch.hand_over()
                 yield opened
                 self._reach_prepare(terms)
-            self._keep(Waiting(terms, functools.partial(end_block, branch, block.pop_all().__exit__), None))
-
-    @asynccontextmanager
-    async def _async_branch(
-        self, terms: Loan, connection: AbstractAsyncContextManager[C], known: blocks.Known
-    ) -> AsyncIterator[C]:
-        terms.is_in_test = True
-        async with AsyncExitStack() as block:
-            opened = await block.enter_async_context(connection)
-            terms.opened(connection, opened)
-            branch = plain.branch(opened, terms, known)
-            async with branch.async_block():
-                self._take_message(terms)
-                branch.hand_over()
-                yield opened
-                self._reach_prepare(terms)
-            self._keep(Waiting(terms, functools.partial(end_block, branch, block.pop_all().__aexit__), running_loop()))
+            self._keep(Waiting(terms, functools.partial(end_block, block.pop_all().__exit__), None))
 
     def _keep(self, work: Waiting) -> None:
         self._held.setdefault(work.terms.txn, []).append(work)
@@ -123,14 +95,6 @@ class Waiting:
             raise RuntimeError("the event loop of a joined block has ended: use the test client in a `with` block")
 
 
-def end_block(branch: Branch, leave: Callable[..., Any], error: Exception | None) -> Steps[None]:
-    """Ends the work, and then the `with` block of its connection."""
-    try:
-        if error:
-            yield from branch.abandon()
-        elif not branch.terms.is_managed:
-            yield from branch.commit()
-    except BaseException as failure:
-        yield leave(type(failure), failure, failure.__traceback__)
-        raise
+def end_block(leave: Callable[..., Any], error: Exception | None) -> Steps[None]:
+    """Ends Django's block, which commits or rolls back."""
     yield leave(error and type(error), error, None)

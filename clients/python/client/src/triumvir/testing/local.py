@@ -1,7 +1,5 @@
 """A test's database of local steps. It keeps the markers in memory, so any database will do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -18,13 +16,13 @@ from .held import KeptHeld
 class KeptDatabase(Database):
     writes_markers = False
 
-    def __init__(self, markers: dict[str, Marker], reach_prepare: Callable[[Terms], None], *fields: Any) -> None:
+    def __init__(self, markers: dict[str, Marker], *fields: Any) -> None:
         super().__init__(*fields)
-        self._markers, self._reach_prepare = markers, reach_prepare
+        self._markers = markers
         self.branch: Callable[..., KeptHeld] = KeptHeld
 
     def hold(self, terms: Terms) -> Held:
-        held = self.branch(terms, self.source, lambda _: None, lambda _: self._reach_prepare(terms))
+        held = self.branch(terms, self.source, lambda _: None, lambda _: None)
         if self.connect is not sources.connect:
             held.connect = self.connect
         return held

@@ -1,12 +1,10 @@
 """Runs work in savepoints of a transaction that the test rolls back. The test server gets all other parts."""
 
-from __future__ import annotations
-
 import functools
 import time
 import uuid
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, nullcontext
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any, cast
 from unittest import mock
 
@@ -17,17 +15,16 @@ from ..cluster.exchange import Cluster, Outcome
 from ..errors import Conflict, NotPrepared
 from ..registered import sources
 from ..registered.bare import Bare, driver_for
-from ..registered.block import Block
 from ..registered.driver import Driver
 from ..registered.held import POLL, Held
 from ..registered.taken import unwatch
 from ..sagas import local
 from ..sagas.aio import AsyncSaga
 from ..sagas.base import BaseHandle
-from ..sagas.markers import Database
+from ..sagas.markers import Database, Marker
 from ..sagas.threads import Saga
 from ..sql.drivers import is_idle
-from ..steps import Pause, Steps, result_of, run, run_async, running_loop
+from ..steps import Pause, Steps, result_of, running_loop
 from ..transactions.branches import Branches
 from ..transactions.terms import Terms
 from .gate import Gate, in_test_case
@@ -40,12 +37,6 @@ if TYPE_CHECKING:
     from .sessions import Sessions
 
 
-ELSEWHERE = (
-    "{}: what is passed to `at` stays on another connection than that of the test, where its work would commit. Pass "
-    "a new session, what lends a connection, or the connection of `use_transaction`"
-)
-
-
 class Outer(KeptWork):
     """Each replacement gets the usual function first, and calls that for the other databases."""
 
@@ -56,6 +47,7 @@ class Outer(KeptWork):
         self._sessions: dict[str, Sessions] = {}
         self._was_open: dict[str, bool] = {}
         self._users: list[Terms] = []
+        self._markers: dict[str, Marker] = {}
 
     def install(self, patches: ExitStack) -> None:
         def replace(owner: object, name: str, method: Callable[..., Any]) -> None:
@@ -68,7 +60,6 @@ class Outer(KeptWork):
         replace(local, "perform", self._perform_locally)
         replace(local, "allow_runs", self._allow_runs)
         replace(blocks, "block", self._block)
-        replace(blocks, "async_block", self._async_block)
         replace(Cluster, "commit", self._commit)
         replace(Cluster, "abort", self._abort)
         replace(Cluster, "send", self.gate.send)
@@ -113,7 +104,7 @@ class Outer(KeptWork):
         name = terms.participant
         return self._nested(terms, client._source(name)) if name in self.connections else usual(client, terms)
 
-    def _nested(self, terms: Terms, source: Any = None) -> Held:
+    def _nested(self, terms: Terms, source: Any) -> Held:
         def keep(held: KeptHeld) -> None:
             self._keep(Waiting(terms, held.end, running_loop() if held.is_async else None))
 
@@ -124,9 +115,7 @@ class Outer(KeptWork):
 
     def _perform_locally(self, usual: Callable[..., Steps[None]], real: Database, *more: Any) -> Steps[None]:
         """It decides for each attempt, because the worker may be older than the test's transaction."""
-        kept = KeptDatabase(
-            self._markers, self._reach_prepare, real.name, real.source, real.connect, real.requests, real.is_async
-        )
+        kept = KeptDatabase(self._markers, real.name, real.source, real.connect, real.requests, real.is_async)
         if real.name in self.connections:
             kept.branch = functools.partial(Nested, self)
         elif any(one.alias == real.source for one in in_test_case().values()):
@@ -136,56 +125,15 @@ class Outer(KeptWork):
         return usual(kept, *more)
 
     @contextmanager
-    def _block(
-        self, usual: Callable[..., Any], loan: Loan, given: Any, known: blocks.Known = blocks.known
-    ) -> Iterator[Any]:
-        with ExitStack() as stack:
-            if loan.is_managed and (connection := in_test_case().get(loan.participant)):
-                from ..django.engines import wrapping
+    def _block(self, usual: Callable[..., Any], loan: Loan, given: Any) -> Iterator[Any]:
+        if connection := in_test_case().get(loan.participant):
+            from ..django.engines import wrapping
 
-                stack.enter_context(wrapping(connection, skipping_level))
-                stack.enter_context(loan)
-                block = self._branch(loan, given, known)
-            elif loan.is_managed or loan.participant not in self.connections:
-                block = usual(loan, given, known)
-            else:
-                with ExitStack() as lender:
-                    opened = given if given is self.connections[loan.participant] else lender.enter_context(given)
-                    if self._is_session(loan, given, opened):
-                        stack.enter_context(loan)
-                        lender.callback(run, run(self.occupy(loan)))
-                        block = self._branch(loan, Entered(opened, lender.pop_all()), known)
-                    else:
-                        block = Block(loan, self._nested, is_async=False)._entered()
-            yield stack.enter_context(block)
-
-    @asynccontextmanager
-    async def _async_block(
-        self, usual: Callable[..., Any], loan: Loan, given: Any, known: blocks.Known
-    ) -> AsyncIterator[Any]:
-        async with AsyncExitStack() as stack:
-            if (own := self.connections.get(loan.participant)) is None:
-                block = usual(loan, given, known)
-            else:
-                async with AsyncExitStack() as lender:
-                    opened = given if given is own else await lender.enter_async_context(given)
-                    if self._is_session(loan, given, opened):
-                        stack.enter_context(loan)
-                        lender.push_async_callback(run_async, await run_async(self.occupy(loan)))
-                        block = self._async_branch(loan, Entered(opened, lender.pop_all()), known)
-                    else:
-                        block = Block(loan, self._nested, is_async=True)._async_entered()
-            yield await stack.enter_async_context(block)
-
-    def _is_session(self, loan: Loan, given: Any, opened: Any) -> bool:
-        """A passed session moves to the test's connection. A passed connection goes back unused, and is replaced."""
-        name, is_session = loan.participant, hasattr(opened, "get_bind")
-        if sources.is_alchemy(opened) != (name in self._sessions):
-            raise TypeError(f"{name}: give `use_transaction` a connection of the library that is passed to `at`")
-        stays_open = isinstance(given, nullcontext) and opened is not self.connections[name]
-        if not self._sessions[name].adopt(opened) if is_session else stays_open:
-            raise TypeError(ELSEWHERE.format(name))
-        return is_session
+            with wrapping(connection, skipping_level), loan, self._branch(loan, given) as opened:
+                yield opened
+        else:
+            with usual(loan, given) as opened:
+                yield opened
 
     def _commit(self, usual: Callable[..., Steps[None]], cluster: Cluster, work: Branches, *more: Any) -> Steps[None]:
         parts = {name: part for name, part in work.parts.items() if "prepared" not in part or not self._covers(name)}
@@ -211,25 +159,6 @@ def is_open(connection: Any) -> bool:
     return bool(connection.in_transaction()) if sources.is_alchemy(connection) else is_idle(connection) is False
 
 
-class Entered:
-    """Stands for a context manager that an exit stack has entered already."""
-
-    def __init__(self, opened: Any, stack: Any) -> None:
-        self._opened, self._stack = opened, stack
-
-    def __enter__(self) -> Any:
-        return self._opened
-
-    def __exit__(self, *error: object) -> Any:
-        return self._stack.__exit__(*error)
-
-    async def __aenter__(self) -> Any:
-        return self._opened
-
-    async def __aexit__(self, *error: object) -> Any:
-        return await self._stack.__aexit__(*error)
-
-
 class InTransaction(KeptHeld):
     def __init__(self, *fields: Any) -> None:
         super().__init__(*fields)
@@ -237,7 +166,7 @@ class InTransaction(KeptHeld):
 
 
 class Nested(InTransaction):
-    """A branch that is a savepoint on the test's connection. In place of a passed connection, it has no source."""
+    """A branch that is a savepoint on the test's connection."""
 
     def __init__(self, outer: Outer, *fields: Any) -> None:
         super().__init__(*fields)
@@ -248,12 +177,12 @@ class Nested(InTransaction):
         name = self.terms.participant
         connection = self._outer.connections[name]
         driver: Any
-        if self.source is not None and sources.is_alchemy(self.source) != sources.is_alchemy(connection):
+        if sources.is_alchemy(self.source) != sources.is_alchemy(connection):
             raise TypeError(f"{name}: give `use_transaction` a connection of the library that is registered")
         if sources.is_alchemy(connection):
             from ..registered.alchemy import Alchemy
 
-            (driver := Alchemy(name if self.source else "", self.source, connection.engine)).serve(self)
+            (driver := Alchemy(name, self.source, connection.engine)).serve(self)
             pooled = getattr(connection, "sync_connection", connection).connection
             yield driver.call(lambda: driver.connect(Unending(pooled)))
             # In MariaDB, a savepoint would replace that of the test's session with the same name.

@@ -1,7 +1,5 @@
 """Runs the real engine in memory, with `triumvir test-server`."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -30,7 +28,7 @@ POLL = 0.002
 # The server moves the clock for as long as the steps make progress, so only it can tell when to give up.
 CLOCK_TIMEOUT = 7 * 86_400.0
 
-Kind = str | Saga | AsyncSaga
+type Kind = str | Saga | AsyncSaga
 
 
 class TestServer:

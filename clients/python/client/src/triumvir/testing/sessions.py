@@ -1,7 +1,5 @@
 """Lets sessions of SQLAlchemy on a test's connection behave as if each had its own."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from typing import Any
 
@@ -26,19 +24,6 @@ class Sessions:
         changes.callback(event.remove, connection, "before_cursor_execute", self._before)
         usual = connection.execution_options
         override(changes, connection, execution_options=lambda isolation_level=None, **others: usual(**others))
-
-    def adopt(self, given: Any) -> bool:
-        """Binds a session that is passed to `at`. Returns whether it can reach no other connection."""
-        given = given() if hasattr(given, "session_factory") else given
-        session = getattr(given, "sync_session", given)
-        used = [one for one, *_ in getattr(session.get_transaction(), "_connections", {}).values()]
-        binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
-        if any(one is not self._connection for one in (*used, *binds.values())):
-            return False
-        for name, value in ("bind", self._connection), ("join_transaction_mode", "create_savepoint"):
-            self._changes.callback(setattr, session, name, getattr(session, name))
-            setattr(session, name, value)
-        return session.get_bind() is self._connection
 
     def readers(self) -> list[str]:
         """The savepoints of the sessions that have only read so far."""

@@ -3,8 +3,6 @@
 It knows the classes of frameworks by their names, so it imports none, and evaluates no lazy object.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import itertools
@@ -15,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-Restore = Callable[[], bool]
+type Restore = Callable[[], bool]
 """Returns whether its object can be used again."""
 
 DEPTH = 5

@@ -1,7 +1,5 @@
 """Decides whether work that has failed is done again, and when."""
 
-from __future__ import annotations
-
 import logging
 import random
 import re
@@ -53,7 +51,6 @@ class Attempts:
     def begin(self, transaction: Branches) -> None:
         if self.last:
             before = self.last._state
-            transaction._state.retry.owed = before.retry.owed | before.retry.brought
             transaction._state.commit.may_be_prompt = before.commit.may_be_prompt and not before.commit.is_late
             transaction._state.databases.reserve.follow(before.databases.reserve)
             if before.one_phase and transaction._state.one_phase:
@@ -110,8 +107,8 @@ def may_pass(error: BaseException, state: State) -> bool:
     if has_any(chain, state.retry.refused_locks):
         return False
     is_ours = has_any(chain, state.retry.database_errors)
-    # The package does not see how the application opens and uses a connection that it passes to `at`.
-    may_be_ours = is_ours or bool(state.databases.borrowed) or not state.is_strict
+    # The package does not see all that Django does with its connections.
+    may_be_ours = is_ours or bool(state.databases.borrowed)
     for cause in reversed(chain):
         if number := mysql_number(cause):
             return number in PASSING_NUMBERS and (may_be_ours or number not in LOST_NUMBERS)

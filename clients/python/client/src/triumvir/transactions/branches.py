@@ -1,8 +1,5 @@
 """The parts of a transaction at its participants."""
 
-from __future__ import annotations
-
-import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -14,7 +11,6 @@ from . import marks
 from .context import inside
 from .state import State
 
-log = logging.getLogger("triumvir")
 # Parts that are lists: a second `add` appends to them.
 LISTS = ("publish", "sql", "operations")
 
@@ -128,19 +124,15 @@ class Branches:
         if state.step.is_call:
             raise TypeError(f"a saga's call has no parts: move the work at {participant} into a step")
         if participant in self.parts or participant in state.databases.borrowed or participant in state.databases.held:
-            raise ValueError(
-                f"{participant} already has its part of this transaction: do all its work in one block, or register "
-                "the database with the client, and pass no connection to any of its blocks"
-            )
+            raise ValueError(f"{participant} already has its part of this transaction: do all its work in one way")
 
     def _check_content(self, participant: str, messages: object) -> None:
         """`None` is what a broker's client returns for a message without content, so it is rarely meant as JSON."""
         listed = messages if isinstance(messages, Sequence) else ()
         if any(isinstance(one, Mapping) and one.get("data", 0) is None for one in listed):
-            why = f'{participant}: `data` is None. Write `b"null"` for JSON, `b""` for no content, or `tombstone`'
-            if self._state.is_strict:
-                raise TypeError(why)
-            log.warning("publishing null to %s", why)
+            raise TypeError(
+                f'{participant}: `data` is None. Write `b"null"` for JSON, `b""` for no content, or `tombstone`'
+            )
 
     def _check_own(self, method: str) -> None:
         if self._state.is_foreign:

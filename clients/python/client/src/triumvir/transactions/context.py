@@ -1,7 +1,5 @@
 """The transactions around the running code. They decide whether a nested call joins, but never where a query goes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -17,7 +15,7 @@ from ..steps import running_loop
 if TYPE_CHECKING:
     from .branches import Branches
 
-Runner = tuple[int, object]
+type Runner = tuple[int, object]
 
 
 class Entry(NamedTuple):
@@ -64,12 +62,12 @@ def around() -> Iterator[Entry]:
             yield entry
 
 
-def check_joins(entry: Entry, *, is_strict: bool) -> None:
+def check_joins(entry: Entry, *, may_inherit: bool) -> None:
     """Refuses a nested call that could belong to another request."""
     state = entry.transaction._state
     if not isinstance(entry, Entry):
         why = "the transaction around this call belongs to a second copy of the package triumvir: import only one"
-    elif state.phase == "open" and (is_strict or state.is_strict) and entry.runner != runner():
+    elif state.phase == "open" and (state.has_registered or not may_inherit) and entry.runner != runner():
         why = (
             "this thread or task has only inherited the transaction around it. To join that transaction, call the "
             "function through `transaction.run(function, …)`. For work that is separate, use `independent()`"
@@ -80,15 +78,11 @@ def check_joins(entry: Entry, *, is_strict: bool) -> None:
     raise NotPrepared(why)
 
 
-def check_stray(what: str, participants: set[str]) -> None:
+def check_stray(what: str) -> None:
     """Refuses a query on a registered database that would commit outside the transaction around it."""
     for entry in around():
         state = entry.transaction._state
-        if (
-            state.phase == "open"
-            and not state.step.is_call
-            and not any(map(state.is_open_at, participants & state.databases.borrowed))
-        ):
+        if state.phase == "open" and not state.step.is_call:
             why = (
                 f"a query on {what} would commit outside the transaction: use what `transaction.at` hands out. For "
                 "work that is separate, use `independent()`"

@@ -1,18 +1,13 @@
 """Turns functions and methods that take a transaction into ones that do not."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from annotationlib import Format
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from ..steps import drop
-
-F = TypeVar("F", bound=Callable[..., Any])
-R = TypeVar("R")
 
 GENERATOR = "a generator does its work after the transaction has ended: return a list"
 COROUTINE = "an `async def` does its work after this transaction has ended: use AsyncTriumvir"
@@ -26,7 +21,7 @@ def check_function(work: object, *, is_async: bool) -> None:
         raise TypeError(COROUTINE)
 
 
-def finished(result: R) -> R:
+def finished[R](result: R) -> R:
     """Refuses the result of such a function, which another decorator or a lambda has hidden."""
     if inspect.iscoroutine(result):
         drop(result)
@@ -60,7 +55,7 @@ class Work:
         vars(work)["__wrapped__"] = function
         return work
 
-    def wraps(self, wrapper: F) -> F:
+    def wraps[F: Callable[..., Any]](self, wrapper: F) -> F:
         """Gives `wrapper` the name and the other parameters of the function. Web frameworks read them."""
         functools.update_wrapper(wrapper, self._function)
         parameters = list(self._signature.parameters.values()) if self._signature else []

@@ -1,7 +1,5 @@
 """How a function asks for another attempt without a failure."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,17 +1,13 @@
 """Lets the rollback of a savepoint take back the starts, signals, parts and hooks that were added inside it."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from .context import Runner, runner
 from .state import State
-
-T = TypeVar("T")
 
 # The marks of the running code, and of the code that has started it. Each lives as long as its savepoint.
 _marks: ContextVar[tuple[weakref.ref[Mark], ...]] = ContextVar("triumvir_marks", default=())
@@ -66,12 +62,12 @@ def note(state: State, undo: Callable[[], None], *, is_hook: bool = False) -> No
         of_session.note(addition)
 
 
-def append(state: State, items: list[T], item: T) -> None:
+def append[T](state: State, items: list[T], item: T) -> None:
     items.append(item)
     note(state, lambda: remove(items, item), is_hook=items is state.after.hooks)
 
 
-def remove(items: list[T], item: T) -> None:
+def remove[T](items: list[T], item: T) -> None:
     """An equal item may have been added outside the savepoint."""
     for index in reversed(range(len(items))):
         if items[index] is item:

@@ -3,8 +3,6 @@
 So an object believes that it is stored. A retry would skip its INSERT, or change its value a second time.
 """
 
-from __future__ import annotations
-
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -34,26 +32,6 @@ def is_stale(instance: Any) -> bool:
     """Without a key, SQLAlchemy has rolled it back itself."""
     state = inspect(instance)
     return state.key is not None and state in written and written[state][0].is_rolled_back
-
-
-def catch_up(session: Any, fate: Fate, *, can_load: bool) -> bool:
-    """Does for a session that stays open what the end of its last block would have done. False if that is too late.
-
-    At the end of that block, it was too early: the rows could not be loaded again before the commit.
-    """
-    last, session.info["triumvir"] = session.info.get("triumvir"), fate
-    if not last or not (last.is_rolled_back or (session.expire_on_commit and can_load)):
-        return True
-    stale = [instance for instance in session.identity_map.values() if is_stale(instance)]
-    changed = session.dirty
-    for instance in stale:
-        if not written[inspect(instance)][1]:
-            del written[inspect(instance)]
-        elif instance in session:
-            session.expunge(instance)
-    if not changed:
-        session.expire_all()
-    return not (stale and changed)
 
 
 def values_of(instance: Any) -> dict[str, Any]:

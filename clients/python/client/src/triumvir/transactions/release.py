@@ -1,15 +1,12 @@
 """What the failure of an attempt means for its saga."""
 
-from __future__ import annotations
-
 import json
 import traceback
 from typing import Any
 
 from ..causes import causes, is_unique_violation
-from ..cluster import released
-from ..cluster.data import CONTROL, LEASE_LEVEL, VISIT_LEVEL
-from ..errors import TOO_OLD, AlreadyDone, Conflict, Malformed, Refused
+from ..cluster.data import CONTROL
+from ..errors import AlreadyDone, Conflict, Malformed, Refused
 from .later import Later
 from .state import State
 
@@ -31,12 +28,10 @@ def release(state: State, error: BaseException) -> dict[str, Any]:
         how, why = "refused", str(refused)
     elif fields := asked_later(state, error):
         return {"later": fields}
-    elif later(error):
-        how, why = "error", TOO_OLD.format("`Later`")
-    elif state.step.took_effect and state.step.level >= LEASE_LEVEL:
-        return released.took_effect(state.step.level, reason(state.step.took_effect))
+    elif state.step.took_effect:
+        how, why = "took_effect", state.step.took_effect
     else:
-        how = "fatal" if state.step.level >= LEASE_LEVEL and is_fatal(state, error) else "error"
+        how = "fatal" if is_fatal(state, error) else "error"
         why = "".join(traceback.format_exception_only(type(error), error))
     return {how: reason(why)}
 
@@ -50,7 +45,7 @@ def asked_later(state: State, error: BaseException) -> dict[str, Any] | None:
     """The field `later`, if the attempt ends without a failure."""
     if state.step.cancelled is not None:
         return {"after_millis": 0}
-    return asked._fields if state.step.level >= VISIT_LEVEL and (asked := later(error)) else None
+    return asked._fields if (asked := later(error)) else None
 
 
 def later(error: BaseException) -> Later | None:

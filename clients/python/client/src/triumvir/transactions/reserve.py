@@ -4,8 +4,6 @@ Transactions that enter databases in opposite orders wait for each other's conne
 order of their names cannot.
 """
 
-from __future__ import annotations
-
 import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """What a transaction has done so far, and whether it can still commit."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time
@@ -25,8 +23,8 @@ if TYPE_CHECKING:
     from ..steps import Steps
 
 
-Phase = Literal["open", "committing", "committed", "aborted", "unknown"]
-Isolation = Literal["read committed", "repeatable read", "serializable"]
+type Phase = Literal["open", "committing", "committed", "aborted", "unknown"]
+type Isolation = Literal["read committed", "repeatable read", "serializable"]
 # By the answer to an abort.
 PHASES: dict[str, Phase] = {"aborted": "aborted", "committed": "committed", "expired": "unknown"}
 # By so many milliseconds, the clock of an id may differ from that of the cluster.
@@ -58,7 +56,7 @@ class Databases:
     entered: dict[str, None] = field(default_factory=dict)
     """All of them, in the order of their first blocks."""
     borrowed: set[str] = field(default_factory=set)
-    """Where a block has got its connection from Django or from the application."""
+    """Where a block has got its connection from Django."""
     held: dict[str, Held] = field(default_factory=dict)
     """The registered databases that it has entered."""
     reserve: Reserve = field(default_factory=Reserve)
@@ -93,10 +91,6 @@ class Retry:
     """Those of them that answer a NOWAIT."""
     conflict: BaseException | None = None
     """One of them that only a new transaction can cure."""
-    brought: set[str] = field(default_factory=set)
-    """Where a block has found uncommitted changes on its connection."""
-    owed: set[str] = field(default_factory=set)
-    """Where an earlier attempt has found such changes. They were rolled back with it."""
     lasting: str | None = None
     """Why the work must not be done again."""
 
@@ -188,8 +182,6 @@ class SagaStep:
     """Whether it is a call or a local step, which has taken effect before its commit request."""
     failures: int = 0
     """How many attempts at the step have failed before."""
-    level: int = 0
-    """The feature level of the cluster that has handed out the attempt."""
     cancelled: str | None = None
     """Why its saga is to be undone, if a heartbeat has learnt that."""
     before_abort: Callable[[], Steps[None]] | None = None
@@ -234,7 +226,7 @@ class State:
     """What a transaction shares with the nested calls that join it."""
 
     cluster: Cluster
-    is_strict: bool = False
+    has_registered: bool = False
     """Whether its client has registered databases."""
     is_foreign: bool = False
     """Whether another service commits it."""
@@ -307,11 +299,6 @@ class State:
             if isinstance(error, AlreadyDone) and self.once and error.args == self.once[1]:
                 raise AlreadyDone(*error.args) from error
             raise NotPrepared(f"nothing is committed: {what}") from error
-        if lost := ", ".join(sorted(self.retry.owed - self.retry.brought)):
-            raise NotPrepared(
-                f"{lost}: the changes from before the block were rolled back with a failed attempt, and the retry has "
-                "not made them again. Move them into the block"
-            )
         if missing := ", ".join(sorted(self.databases.expected - self.databases.borrowed - self.databases.held.keys())):
             raise NotPrepared(f"nothing is committed: the transaction names {missing}, but has no block there")
         self.phase = "committing"

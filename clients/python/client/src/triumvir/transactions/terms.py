@@ -1,7 +1,5 @@
 """The options of a block, and what its end means for its transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ..errors import NotPrepared
@@ -11,7 +9,7 @@ from . import marks
 from .branches import Branches
 from .state import Fate, Running
 
-Lock = str | Sequence[str]
+type Lock = str | Sequence[str]
 """One or several statements."""
 # The cluster aborts work of this name if no commit request has come two seconds later.
 PROMPT = "commit-follows"

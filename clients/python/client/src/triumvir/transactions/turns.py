@@ -3,8 +3,6 @@
 Turns are only advice. Threads share the notes without a lock, because a lost one costs at most another collision.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import time

@@ -1,7 +1,5 @@
 """The outbox of a Django project. With this app in INSTALLED_APPS, `migrate` creates its table."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connections

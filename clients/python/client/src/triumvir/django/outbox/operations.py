@@ -1,7 +1,5 @@
 """An optional change of the outbox's table, for a migration of the project's own."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import NotSupportedError, router

@@ -1,7 +1,5 @@
 """Creates the table that `triumvir outbox table` prints. SQLite gets one for tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import NotSupportedError, migrations, router
