@@ -22,7 +22,9 @@ def post(path: str, body: object) -> tuple[int, dict[str, Any]]:
     replica = os.environ["TRIUMVIR_REPLICAS"].split(",")[-1]
     while True:
         with closing(HTTPSConnection(replica, context=tls)) as connection:
-            connection.request("POST", f"/v1/transactions{path}", json.dumps(body), {"Content-Type": "application/json"})
+            connection.request(
+                "POST", f"/v1/transactions{path}", json.dumps(body), {"Content-Type": "application/json"}
+            )
             response = connection.getresponse()
             answer = json.load(response)
         if answer.get("retry") != "same-request":
