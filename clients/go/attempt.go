@@ -1,7 +1,6 @@
 package triumvir
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -38,16 +37,16 @@ func (a *Attempt) GivenUp() bool { return a.assigned.GivenUp }
 func (a *Attempt) Failures() int { return a.assigned.Failures }
 
 // Visit returns how often the saga has come to this step, from 1. A compensation has the number of the visit that it undoes.
-func (a *Attempt) Visit() int { return cmp.Or(a.assigned.Visit, 1) }
+func (a *Attempt) Visit() int { return a.assigned.Visit }
 
-// Now returns the cluster's time at the beginning of the attempt. Below feature level 9, it is that of this machine.
+// Now returns the cluster's time at the beginning of the attempt.
 func (a *Attempt) Now() time.Time { return time.UnixMilli(a.assigned.NowMillis) }
 
 // Parent returns the name of the saga's parent, KIND/KEY, or "" if it is no child.
 func (a *Attempt) Parent() string { return a.assigned.Parent }
 
 // Traceparent returns the W3C trace context with which the saga, or the one that has caused it, was started. It is
-// empty unless that trace was sampled, and below feature level 12.
+// empty unless that trace was sampled.
 func (a *Attempt) Traceparent() string { return a.assigned.Traceparent }
 
 // Input decodes the saga's input.

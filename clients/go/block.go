@@ -8,22 +8,17 @@ import (
 	"triumvir.dev/triumvir/internal/ledger"
 )
 
-// A BlockOption is an option of [Transaction.In] and [Transaction.At].
+// A BlockOption is an option of [Transaction.In].
 type BlockOption func(*block) error
 
 type block struct {
 	branch.Branch
 	hasSavepoint bool
-	additions    int // those of the transaction when the block began
-
-	// These are unused. BlockOption exposes this type, so its exported fields are part of the released interface.
-	Guard    string
-	NotBegun error
 }
 
 func (t *Transaction) newBlock(participant string) *block {
 	b := &block{Branch: branch.Branch{
-		Participant: participant, Txn: t.id, Fake: t.client.fake, Cluster: describer{t.client},
+		Participant: participant, Txn: t.id, Cluster: describer{t.client},
 		IsLocal: t.localDatabase != nil, Database: t.localDatabase,
 	}}
 	if t.attempt != nil {
@@ -70,7 +65,8 @@ func Savepoint() BlockOption {
 }
 
 // begin begins a branch, and makes it the holder of its message.
-func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.Conn, driver any) (err error) {
+func (t *Transaction) begin(ctx context.Context, shared *branch.Shared, driver Driver) (err error) {
+	b := shared.Branch
 	switch isOuter := ledger.IsOuter(driver); {
 	case isOuter && t.client.testLedger == nil:
 		return mistakef("%s: the result of WrapTx works only with a client of triumvirtest.NewServer", b.Participant)
@@ -82,8 +78,7 @@ func (t *Transaction) begin(ctx context.Context, b *branch.Branch, conn branch.C
 		}
 	}
 	b.Kind = b.Database.Kind
-	begin := func(ctx context.Context) error { return b.Begin(ctx, conn) }
-	if err := t.needs.Bound(branch.Independent(ctx), b.Participant, begin); err != nil {
+	if err := t.needs.Bound(branch.Independent(ctx), b.Participant, shared.Start); err != nil {
 		return err
 	}
 	return t.takeMessage(ctx, b)
@@ -97,7 +92,7 @@ func (t *Transaction) shareOnce(b *block) error {
 	case b.HasOnce:
 		t.once = &b.Branch
 	case t.once == nil || b.IsPrompt:
-	case t.branches[t.once.Participant] != nil || t.openBlocks[t.once.Participant]:
+	case t.branches[t.once.Participant] != nil:
 		b.Message = t.once.Message
 	}
 	return nil
@@ -109,11 +104,11 @@ func (t *Transaction) checkNew(participant string) error {
 		return mistakef("a saga's call has no parts: move the work at %s into a step", participant)
 	}
 	if t.localAt != "" {
-		return t.notLocal("a part or a block of its own at " + participant)
+		return t.notLocal("a part at " + participant)
 	}
-	if t.parts[participant] != nil || t.branches[participant] != nil || t.openBlocks[participant] {
-		return mistakef("%s already has its part of this transaction: register the database and use only its "+
-			"wrapper, or do all its work in one block", participant)
+	if t.parts[participant] != nil || t.branches[participant] != nil {
+		return mistakef("%s already has its part of this transaction: use either Add or the registered database "+
+			"for all work there", participant)
 	}
 	return nil
 }

@@ -43,9 +43,7 @@ type carriedVotes struct {
 func (t *Transaction) vote(ctx context.Context) ([]branch.Voter, error) {
 	voters, why := t.findVoters()
 	if voters == nil {
-		if t.client.offers.IsHeard() {
-			t.votes.NotCarried = why
-		}
+		t.votes.NotCarried = why
 		return nil, t.prepare(ctx)
 	}
 	digits, locks := make([]string, 0, votersMax), make([]string, 0, votersMax)
@@ -80,8 +78,6 @@ func (t *Transaction) findVoters() (voters []branch.Voter, why string) {
 		return nil, ""
 	case t.attempt != nil:
 		return nil, "the transaction is a step of a saga"
-	case len(t.prepared) > len(t.branches):
-		return nil, "the transaction has a block of At, which prepares its work by itself"
 	case len(t.parts) > len(t.branches) || len(t.starts)+len(t.signals) > 0:
 		return nil, "the transaction has a part, or starts or signals a saga"
 	case len(t.branches) > votersMax:
@@ -91,7 +87,7 @@ func (t *Transaction) findVoters() (voters []branch.Voter, why string) {
 	}
 	voters = make([]branch.Voter, 0, len(t.branches))
 	for name, shared := range t.branches {
-		if shared.Fake != nil {
+		if shared.Ledger != nil {
 			return nil, ""
 		}
 		// Each database is looked up, so that all offers are renewed together.

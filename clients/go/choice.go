@@ -9,9 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/worker"
 )
 
 const (
@@ -120,9 +118,6 @@ func (a *Attempt) choose(what string, change func(*choice) error) error {
 		if a.assigned.Undo {
 			return futile{refusedf("a compensation cannot call %s", what)}
 		}
-		if err := a.attempt.allows(what); err != nil {
-			return err
-		}
 		if err := change(&a.attempt.choice); err != nil {
 			return a.attempt.unsendable(err)
 		}
@@ -136,14 +131,6 @@ func (r *stepRun) checkChoice() error {
 	defer r.t.mu.Unlock()
 	if r.choice.End && r.choice.hasTimer() {
 		return r.unsendable(refusedf("a step that calls End cannot set a timer"))
-	}
-	return nil
-}
-
-// allows refuses what an older cluster would drop.
-func (r *stepRun) allows(what string) error {
-	if r.Level < worker.LevelPaths {
-		return refusedf("%s %s", what, cluster.NeedsLevelNine)
 	}
 	return nil
 }

@@ -35,11 +35,10 @@ type Config struct {
 	// triumvirpgx.Wrap, or another [Driver].
 	Databases map[string]any
 	// Replicas are the HTTP addresses of all replicas. The default is TRIUMVIR_REPLICAS, or else those of `triumvir
-	// dev`. If the variable has the gRPC ports, the client tries the ports 100 above. The older name REPLICAS wins
-	// if it has such addresses.
+	// dev`. If the variable has the gRPC ports, the client tries the ports 100 above.
 	Replicas []string
 	// Credentials is the directory with ca.crt, and either tls.crt and tls.key for mTLS, or a file named token. The
-	// default is TRIUMVIR_CREDENTIALS, or CREDENTIALS if that names a directory with ca.crt.
+	// default is TRIUMVIR_CREDENTIALS.
 	Credentials string
 	// TokenFile has a token, which is sent in place of a certificate, always over TLS. Of Credentials, only ca.crt is
 	// used then, and without them the machine's CAs. The default is TRIUMVIR_TOKEN_FILE.
@@ -49,11 +48,6 @@ type Config struct {
 	// OnePhase lets a transaction that writes to only one of Databases commit there in one phase, without the cluster,
 	// which then does not see it. Each such commit inserts a row into the table triumvir_commit.
 	OnePhase bool
-	// Strict makes a failed Scan of a registered pgx pool, and a refusal of [Outbox], count as a failed statement. So a
-	// transaction does not commit if you ignore one. To go on after such an error, use an inner transaction.
-	//
-	// It also refuses a signal or a cancel that would be sent at once from inside a transaction: see [SagaHandle.Send].
-	Strict bool
 	// RetryOn names more errors after which the work is retried.
 	RetryOn func(error) bool
 	// Logger is told what is retried, and why. The default is [slog.Default].
@@ -77,11 +71,9 @@ type Client struct {
 	link          *cluster.Link
 	retryOn       func(error) bool
 	continueTrace func(context.Context, http.Header) context.Context
-	fake          branch.Fake
 	testLedger    *ledger.Ledger // if its replica is a triumvirtest.Server
 	drivers       map[string]Driver
 	onePhase      bool
-	isStrict      bool
 	commits       map[string]*branch.Commits // for each of drivers, unless it is a test's
 	idleSlots     sync.Map                   // a *worker.Idle for each kind of sagas that has had a worker
 	databases     sync.Map                   // those that were up at the last question
@@ -95,22 +87,21 @@ func New(config Config) (c *Client, err error) {
 	if config.Patience < 0 {
 		return nil, fmt.Errorf("triumvir: Patience is negative: %v", config.Patience)
 	}
-	c = &Client{retryOn: config.RetryOn, continueTrace: config.ContinueTrace, isStrict: config.Strict}
-	c.fake, _ = config.Transport.(branch.Fake)
+	c = &Client{retryOn: config.RetryOn, continueTrace: config.ContinueTrace}
 	if c.drivers, err = driversOf(config.Databases); err != nil {
 		return nil, err
 	}
 	c.link, err = cluster.New(cluster.Config{
 		Replicas: config.Replicas, Credentials: config.Credentials, TokenFile: config.TokenFile,
 		Patience: cmp.Or(config.Patience, time.Minute), Logger: config.Logger, Trace: config.Trace,
-		Transport: config.Transport, IsFake: c.fake != nil,
+		Transport: config.Transport,
 	})
 	if err != nil {
 		return nil, err
 	}
 	c.commits, c.offers.Ask = c.commitTables(), c.askForOffer
-	c.onePhase = config.OnePhase && c.fake == nil && len(c.commits) == len(c.drivers)
-	if found, ok := ledger.Servers.Load(c.link.Addresses()); ok && c.fake == nil {
+	c.onePhase = config.OnePhase && len(c.commits) == len(c.drivers)
+	if found, ok := ledger.Servers.Load(c.link.Addresses()); ok {
 		c.testLedger = found.(*ledger.Ledger)
 	}
 	return c, nil

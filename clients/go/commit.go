@@ -10,7 +10,6 @@ import (
 
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/tasks"
-	"triumvir.dev/triumvir/internal/worker"
 )
 
 // run is one attempt: the work, its commit or abort, and the hooks.
@@ -162,12 +161,12 @@ func (t *Transaction) logInterruption(ctx context.Context, outcome Outcome) {
 
 // abort lets the databases roll back, also after the end of ctx. The transaction is no longer open.
 func (t *Transaction) abort(ctx context.Context, cause error) (Outcome, error) {
-	step, isStuck := t.abortFields(cause)
+	step := t.abortFields(cause)
 	if t.attempt != nil && t.attempt.Passed() != nil {
 		step["passed"] = t.attempt.Passed()
 	}
 	patience := abortPatience
-	if isStuck || t.attempt != nil && t.attempt.Level >= worker.LevelLeases {
+	if t.attempt != nil {
 		// If this word is lost, the work is done again.
 		patience = t.client.link.Patience
 	}

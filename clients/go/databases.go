@@ -139,7 +139,6 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 		shared = branch.Share(&b.Branch, t.namesake.Checked(func(ctx context.Context) (branch.Session, error) {
 			return t.needs.Acquire(ctx, b.Participant, sourceOf(d))
 		}))
-		shared.IsStrict = t.client.isStrict
 		shared.Conflict = func(text string) error { return conflictf("%s", text) }
 		t.branches[b.Participant], isNew = shared, true
 		return nil
@@ -163,7 +162,7 @@ func (t *Transaction) branchFor(ctx context.Context, b *block, options []BlockOp
 	if t.mayBeAlone && t.client.drivers[b.Participant] == d {
 		return shared, t.beginAlone(ctx, shared)
 	}
-	return shared, t.begin(ctx, &b.Branch, &shared.Plain, d)
+	return shared, t.begin(ctx, shared, d)
 }
 
 // seal ends the work in the registered databases, and adds their parts. It needs the lock.

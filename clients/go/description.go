@@ -29,7 +29,7 @@ type SagaDescription struct {
 	// TookEffect says that the step at which the saga is stuck has had its effect. A cancel compensates it.
 	TookEffect bool `json:"took_effect"`
 	// Cancel says what has become of the last cancel: accepted, uncertain or too-late. It is uncertain while a step runs
-	// that cannot be compensated. It is empty without a cancel, and below feature level 12.
+	// that cannot be compensated. It is empty without a cancel.
 	Cancel string
 	// Reached has the later local steps that an attempt may have done without a report.
 	Reached []string

@@ -66,20 +66,34 @@ func (t *Transaction) nameOf(d Driver) string {
 // own, and does not call send. It reads the statement's args only to find the name of a setting in set_config. After
 // the Commit or Rollback of its handle, it returns [sql.ErrTxDone].
 func (h *Handle) Run(ctx context.Context, statement string, send func(context.Context, Conn) error, args ...any) error {
-	if h.shared.Ignores(ctx) {
+	if err := h.checkContext(ctx); err != nil {
+		return err
+	}
+	return h.shared.Run(ctx, h.point, statement, args, func() error { return send(branch.Independent(ctx), h.shared.Session) })
+}
+
+// Lend is Run for a function of the application that sends statements of its own, which the package does not see.
+// With the context that use gets, all other statements at this database are refused, because their turn would never come.
+//
+// The transaction fails if use has ended it, and is not retried. At its end, the connection is closed.
+func (h *Handle) Lend(ctx context.Context, use func(context.Context, Conn) error) error {
+	if err := h.checkContext(ctx); err != nil {
+		return err
+	}
+	return h.shared.Lend(ctx, h.point, func(ctx context.Context) error { return use(ctx, h.shared.Session) })
+}
+
+// checkContext refuses the context of another transaction.
+func (h *Handle) checkContext(ctx context.Context) error {
+	if carries(ctx, h.shared.Txn) {
 		return nil
 	}
-	if !carries(ctx, h.shared.Txn) {
-		if err := CheckOutside(ctx); err != nil {
-			return err
-		}
-	}
-	return h.shared.Run(ctx, h.point, statement, args, func() error { return send(branch.Independent(ctx), h.shared.Plain.Session) })
+	return CheckOutside(ctx)
 }
 
 // Use calls f while no statement runs, for state of the connection that is not safe for concurrent use.
 func (h *Handle) Use(f func(Conn) error) error {
-	return h.shared.Use(context.Background(), func() error { return f(h.shared.Plain.Session) })
+	return h.shared.Use(context.Background(), func() error { return f(h.shared.Session) })
 }
 
 // Begin makes a savepoint for a transaction of the library, and returns the handle for its statements.

@@ -43,7 +43,7 @@ type RefusedError struct {
 	Answer      json.RawMessage // the whole answer of the cluster, if there is one
 
 	// ClusterReason is the cluster's word for the problem, such as "queue-full" or "unknown-field". The set of words is
-	// open. It is empty without an answer, and for most problems of replicas that lack feature level 11.
+	// open. It is empty without an answer.
 	ClusterReason string
 	// Field is the name that "unknown-field" means, or the value that "unknown-variant" means.
 	Field string
@@ -147,7 +147,13 @@ func mistakef(format string, args ...any) error {
 }
 
 // as returns the error of this type in err, or nil.
-func as[E error](err error) (found E) {
-	errors.As(err, &found)
+func as[E error](err error) E {
+	found, _ := errors.AsType[E](err)
+	return found
+}
+
+// is reports whether err has an error of this type.
+func is[E error](err error) bool {
+	_, found := errors.AsType[E](err)
 	return found
 }

@@ -7,7 +7,6 @@ import (
 
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/released"
 	"triumvir.dev/triumvir/internal/worker"
 )
 
@@ -24,41 +23,36 @@ func (t tookEffect) Unwrap() error { return t.error }
 
 // abortFields returns the fields of an abort that say what the failure of an attempt means for its saga. It returns none
 // for other transactions.
-func (t *Transaction) abortFields(err error) (_ fields, isStuck bool) {
+func (t *Transaction) abortFields(err error) fields {
 	r := t.attempt
 	if r == nil {
-		return nil, false
+		return nil
 	}
-	t.mu.Lock()
-	leak := cmp.Or(t.leak, t.localLeak())
-	t.mu.Unlock()
-	how := "error"
+	how, leak := "error", t.leak()
 	isHandedBack, unsent, isCancelled := r.Interruption()
 	switch refused := as[*RefusedError](err); {
 	case leak != nil || refused != nil && refused.Word == "not-prepared":
 		how, err = "stuck", fmt.Errorf("work may be committed outside the transaction: %w", cmp.Or(leak, err))
 	case isHandedBack && !isLater(err):
-		return fields{"step": jsontext.Must(fields{"later": jsontext.Must(later{Progress: unsent})})}, false
+		return fields{"step": jsontext.Must(fields{"later": jsontext.Must(later{Progress: unsent})})}
 	case isCancelled:
 		// Even after a refusal, the call may have done a part of its work, which its compensation must undo.
-		return fields{"step": jsontext.Must(fields{"later": jsontext.Must(later{})})}, false
+		return fields{"step": jsontext.Must(fields{"later": jsontext.Must(later{})})}
 	case t.refuses(err):
 		how = "refused"
-	case isLater(err) && r.Level >= worker.LevelPaths && !t.isSpoiled():
-		return fields{"step": jsontext.Must(fields{"later": jsontext.Must(as[*later](err))})}, false
-	case r.Level < worker.LevelLeases || t.isSpoiled():
-	case errors.As(err, new(tookEffect)) && r.Level >= worker.LevelFields:
+	case isLater(err) && !t.isSpoiled():
+		return fields{"step": jsontext.Must(fields{"later": jsontext.Must(as[*later](err))})}
+	case t.isSpoiled():
+	case is[tookEffect](err):
 		how = "took_effect"
-	case errors.As(err, new(tookEffect)):
-		how, err = "fatal", errors.New(released.SayTookEffect(worker.Summary(err)))
-	case errors.As(err, new(futile)), errors.Is(err, ErrAlreadyDone), r.Failures >= 2 && branch.IsDuplicate(err):
+	case is[futile](err), errors.Is(err, ErrAlreadyDone), r.Failures >= 2 && branch.IsDuplicate(err):
 		how = "fatal"
 	}
 	body := fields{"step": jsontext.Must(map[string]string{how: worker.Summary(err)})}
-	if r.Level >= worker.LevelLeases && how != "refused" {
+	if how != "refused" {
 		body["traceback"] = jsontext.Must(worker.Traceback(err))
 	}
-	return body, how == "stuck"
+	return body
 }
 
 // refuses reports whether err is the application's refusal, and not only the consequence of a transient failure.

@@ -6,7 +6,6 @@ import (
 	"net/url"
 
 	"triumvir.dev/triumvir/internal/cluster"
-	"triumvir.dev/triumvir/internal/worker"
 )
 
 // A Search says which sagas [Saga.Find] returns. All fields are optional.
@@ -17,7 +16,7 @@ type Search struct {
 }
 
 // Find returns one page of the sagas of this kind, newest first, including those that have ended. After the last page,
-// it returns none. It needs feature level 12.
+// it returns none.
 func (s *Saga) Find(ctx context.Context, search Search) ([]SagaDescription, error) {
 	if err := checkWord("a saga's kind", s.kind); err != nil {
 		return nil, err
@@ -32,7 +31,7 @@ func (s *Saga) Find(ctx context.Context, search Search) ([]SagaDescription, erro
 	}
 	e := &cluster.Exchange{
 		Call: cluster.CallDescribe, Method: "GET", Path: "/v1/sagas?" + query.Encode(),
-		Patience: s.client.link.Patience, Level: worker.LevelDeploys,
+		Patience: s.client.link.Patience,
 	}
 	var answer struct{ Sagas []SagaDescription }
 	err := s.client.fetch(ctx, e, &answer)

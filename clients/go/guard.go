@@ -11,7 +11,7 @@ import (
 
 // Open is [sql.Open] for a pool that refuses the context of a transaction, unless that is [Independent].
 //
-// It catches db.ExecContext where tx.ExecContext was meant, which would commit by itself. It cannot catch calls
+// It catches code that uses the pool in place of its wrapper, and would commit by itself. It cannot catch calls
 // without that context, such as db.Exec. [sql.Conn.Raw] gets a wrapper, not the driver's connection.
 func Open(driverName, dataSourceName string) (*sql.DB, error) {
 	plain, err := sql.Open(driverName, dataSourceName)
@@ -57,6 +57,6 @@ func CheckOutside(ctx context.Context) error {
 	}
 	return innermost(ctx).change("a call of a pool", func() error {
 		return mistakef("a pool is used inside the transaction, and would commit by itself. So would a Tx that was " +
-			"begun before it. Register and use the result of Wrap, or use the block's Tx, or triumvir.Independent(ctx)")
+			"begun before it. Register and use the result of Wrap, or pass triumvir.Independent(ctx)")
 	})
 }

@@ -27,11 +27,11 @@ type store struct {
 	isSweeping atomic.Bool
 }
 
-// storesOf returns none for the fake or inside a test's transaction. Those need no markers, and work with any database.
+// storesOf returns none inside a test's transaction. That needs no markers, and works with any database.
 func (s *Saga) storesOf(steps map[string]declaration) map[string]*store {
 	stores := map[string]*store{}
 	for _, step := range steps {
-		if d := s.client.drivers[step.database]; d != nil && s.client.fake == nil && !ledger.IsOuter(d) {
+		if d := s.client.drivers[step.database]; d != nil && !ledger.IsOuter(d) {
 			namesake := s.client.namesake(step.database)
 			take := namesake.Checked(sourceOf(d).Acquire)
 			stores[step.database] = &store{Markers: branch.Markers{Name: step.database, Take: take}, namesake: namesake}
@@ -79,9 +79,6 @@ func (r *stepRun) report(ctx context.Context, marker *branch.Marker) error {
 	if err != nil {
 		return futile{fmt.Errorf("triumvir: %s: the marker %s in triumvir_step cannot be used: %w", r.t.localAt, marker.ID, err)}
 	}
-	if err := r.allows("the choice in the marker"); err != nil && held.isMade() {
-		return err
-	}
 	// Hooks follow the report.
 	if r.t.currentPhase() == committed && !held.isMade() && len(r.t.hooks) == 0 && r.GoAhead(ctx, held.Result) {
 		return nil
@@ -108,7 +105,7 @@ func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, e
 	if err = r.workLocal(ctx); err == nil {
 		return r.commitLocal(ctx, store, marker)
 	}
-	if t.localLeak() != nil {
+	if t.leak() != nil {
 		return nil, err
 	}
 	if t.refuses(err) && local.RefusalUndoes {
@@ -118,14 +115,6 @@ func (r *stepRun) settle(ctx context.Context, store *store) (_ *branch.Marker, e
 		}
 	}
 	return store.readAfter(ctx, marker, err)
-}
-
-// localLeak returns why a local step may have committed work without its marker. The transaction is no longer open.
-func (t *Transaction) localLeak() error {
-	if shared := t.branches[t.localAt]; shared != nil {
-		return shared.LostGuard()
-	}
-	return nil
 }
 
 // readAfter returns the marker that the table has in the place of this one, or else err.
@@ -166,7 +155,7 @@ func (r *stepRun) commitLocal(ctx context.Context, store *store, marker *branch.
 		return marker, nil
 	}
 	t.closeBranches(ctx) // The pool may have no other connection.
-	if t.localLeak() != nil {
+	if t.leak() != nil {
 		return nil, err
 	}
 	found, failure := store.readAfter(ctx, marker, err)

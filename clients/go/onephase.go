@@ -19,11 +19,11 @@ import (
 // By so much, the clock of a guessed id may differ from that of the cluster.
 const skewMax = 10 * time.Second
 
-// commitTables leaves out the databases of the fake and of a test's transaction, in which nothing may commit.
+// commitTables leaves out the databases of a test's transaction, in which nothing may commit.
 func (c *Client) commitTables() map[string]*branch.Commits {
 	tables := map[string]*branch.Commits{}
 	for name, d := range c.drivers {
-		if c.fake == nil && !ledger.IsOuter(d) {
+		if !ledger.IsOuter(d) {
 			tables[name] = &branch.Commits{Name: name, Take: sourceOf(d).Acquire, Log: c.link.Log}
 		}
 	}

@@ -125,12 +125,12 @@ func (o Outbox) SignalOrStart(ctx context.Context, tx Execer, kind, key string, 
 	return o.insertSignal(ctx, tx, kind, key, encoded)
 }
 
-// reportTo keeps a strict client's transaction from committing without its row, if the application ignores the error.
+// reportTo keeps a transaction from committing without its row, if the application ignores the error.
 func reportTo(ctx context.Context, tx Execer, err *error) {
 	if timed, isTimed := tx.(timedExecer); isTimed {
 		tx = timed.tx
 	}
-	if *err != nil && !isOutside(ctx) && innermost(ctx).client.isStrict {
+	if *err != nil && !isOutside(ctx) {
 		branch.Report(ctx, *err, func(ctx context.Context, statement string) { _, _ = tx.ExecContext(ctx, statement) })
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"triumvir.dev/triumvir/internal/jsontext"
@@ -174,12 +173,6 @@ type claimBody struct {
 	LeaseMillis  int64         `json:"lease_millis,omitempty"`
 	History      string        `json:"history,omitempty"`
 	limits
-}
-
-func (b claimBody) needsLevelNine() bool {
-	return b.History != "" || b.limits != limits{} || slices.ContainsFunc(b.Steps, func(d declaration) bool {
-		return d.limits != limits{} || d.Kind == "wait" && !d.isPlainWait() || d.Otherwise != nil && d.WithinMillis == 0
-	})
 }
 
 // declare also returns the steps by name.

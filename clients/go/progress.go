@@ -71,8 +71,6 @@ func (a *Attempt) Heartbeat(ctx context.Context, progress any) error {
 		err = futile{refusedf("only a Call can send a heartbeat")}
 	case err != nil:
 		err = futile{err}
-	default:
-		err = a.attempt.allows("Heartbeat")
 	}
 	if err != nil {
 		return a.change("Heartbeat", func() error { return err })

@@ -10,7 +10,6 @@ import (
 	"triumvir.dev/triumvir/internal/branch"
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/released"
 )
 
 // Databases roll back by themselves what nobody commits, so a failure need not wait long for the cluster.
@@ -69,8 +68,8 @@ func (c *Client) database(ctx context.Context, participant string) (*branch.Data
 			return known.Database, nil
 		}
 	}
-	if err := checkName(participant); err != nil || c.fake != nil {
-		return &branch.Database{}, err
+	if err := checkName(participant); err != nil {
+		return nil, err
 	}
 	return describer{c}.Describe(ctx, participant)
 }
@@ -159,7 +158,7 @@ func (c *Client) commit(ctx context.Context, t *Transaction) (json.RawMessage, e
 			return nil, &UnknownError{ID: t.id, Answer: a.Body, ClusterReason: a.Reason, message: a.Explain()}
 		}
 	}
-	if (a.Reason == released.BadResult || a.Code == cluster.CodeMalformed) && (t.isCall || t.localAt != "") {
+	if (a.Reason == cluster.ReasonBadResult || a.Code == cluster.CodeMalformed) && (t.isCall || t.localAt != "") {
 		return nil, tookEffect{refusedf("the cluster refuses the commit request: %.200s", a.Detail)}
 	}
 	refused := refusalOf(a.Refusal())

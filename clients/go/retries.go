@@ -75,7 +75,7 @@ func (c *Client) takeTurn(ctx context.Context, work cluster.Work, report *cluste
 	for name := range c.databases.Range {
 		names = append(names, name.(string))
 	}
-	if names = set(names); len(names) < 2 || c.fake != nil {
+	if names = set(names); len(names) < 2 {
 		return false, func() {}
 	}
 	return c.link.TakeTurn(ctx, work, names, report, until)

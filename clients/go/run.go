@@ -35,9 +35,6 @@ func (s *Saga) Work(ctx context.Context, plan Plan) error {
 		Lease: time.Duration(body.LeaseMillis) * time.Millisecond, Body: jsontext.Must(body), Perform: p.perform,
 		RunsAhead: len(p.stores) > 0, Idle: worker.IdleOf(&s.client.idleSlots, s.kind),
 	}
-	if body.Worker, body.LeaseMillis = "", 0; !body.needsLevelNine() {
-		w.OlderBody = jsontext.Must(body)
-	}
 	if s.client.testLedger != nil {
 		w.ClaimWait = testClaimWait
 	}
@@ -184,9 +181,7 @@ func (r *stepRun) callStep() (_ json.RawMessage, err error) {
 	} else {
 		result, err = r.step.code.Do(ctx, attempt)
 	}
-	if isLater(err) {
-		return nil, cmp.Or(r.allows("Later"), err)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	encoded, err := r.encodeResult(result)
@@ -211,10 +206,8 @@ func (r *stepRun) unsendable(err error) error {
 
 // takesRoom reports whether the result of this step counts against the limit of the attempt's own.
 func (r *stepRun) takesRoom(step string) bool {
-	switch kind := r.steps[step].Kind; {
-	case r.Level < worker.LevelDeploys:
-		return true
-	case kind == "" || kind == "elsewhere":
+	switch kind := r.steps[step].Kind; kind {
+	case "", "elsewhere":
 		// Only the cluster knows whether it is a wait. A local step commits before it hears from the cluster.
 		return r.t.localAt != ""
 	default:

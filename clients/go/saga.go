@@ -13,7 +13,6 @@ import (
 
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/released"
 	"triumvir.dev/triumvir/internal/tasks"
 	"triumvir.dev/triumvir/internal/worker"
 )
@@ -157,14 +156,14 @@ func (h *SagaHandle) Wait(ctx context.Context) (string, error) {
 }
 
 // Cancel undoes the saga, or is refused because it comes too late. The field Cancel of its result says whether a running
-// step can still prevent that. From feature level 12 on, the retries within one call never reach the saga's successor.
+// step can still prevent that. The retries within one call never reach the saga's successor.
 //
-// It is sent at once, so [Config].Strict refuses it inside a transaction. Call it in a function for
+// It is sent at once, so it is refused inside a transaction. Call it in a function for
 // [Transaction.OnCommit] or in a [Call], or pass [Independent].
 func (h *SagaHandle) Cancel(ctx context.Context) (saga SagaDescription, err error) {
-	if err = cmp.Or(h.client.checkAtOnce(ctx, "a cancel", cancelAdvice), h.err); err == nil {
+	if err = cmp.Or(checkAtOnce(ctx, "a cancel", cancelAdvice), h.err); err == nil {
 		e := &cluster.Exchange{Call: cluster.CallChange, Method: "POST", Path: h.path + "/cancel?id=" + cluster.RandomID(), Body: []byte("{}"),
-			Patience: h.client.link.Patience, IsCancel: true}
+			Patience: h.client.link.Patience}
 		err = h.client.fetch(ctx, e, &saga)
 	}
 	return saga, err
@@ -215,9 +214,5 @@ func encodeData(what string, value any, most int) (json.RawMessage, error) {
 }
 
 func (c *Client) fetch(ctx context.Context, e *cluster.Exchange, into any) error {
-	err := c.link.Fetch(ctx, e, into)
-	if saga, ok := into.(*SagaDescription); ok && released.SaysTookEffect(saga.Stuck) {
-		saga.TookEffect = true
-	}
-	return public(err)
+	return public(c.link.Fetch(ctx, e, into))
 }

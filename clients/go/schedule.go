@@ -8,7 +8,6 @@ import (
 
 	"triumvir.dev/triumvir/internal/cluster"
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/worker"
 )
 
 // An Overlap says what a [Schedule] does with a time that comes while its previous saga is open.
@@ -29,7 +28,7 @@ type Schedule struct {
 	Input any    // it is sent as JSON
 
 	// Overlap should be OverlapSkip for most jobs. If it is empty, a stored schedule keeps its policy, and a new one allows
-	// overlap. It needs feature level 12, as CatchUp does.
+	// overlap.
 	Overlap Overlap
 	// CatchUp leaves out a time whose saga would start later than this, as after an outage. It is at least a second. Zero
 	// means no limit, but if Overlap is empty too, a stored schedule keeps its limit.
@@ -44,7 +43,6 @@ type ScheduleDescription struct {
 	Input      json.RawMessage
 	NextMillis int64 `json:"next_millis"` // in Unix time
 
-	// These are zero below feature level 12.
 	Overlap       Overlap
 	CatchUpMillis int64 `json:"catch_up_millis"`
 	Paused        bool
@@ -65,17 +63,17 @@ func (s *Saga) Schedule(ctx context.Context, schedule Schedule) error {
 	}
 	e := &cluster.Exchange{Call: cluster.CallChange, Method: "PUT", Path: "/" + schedule.Name}
 	if schedule.Overlap != "" {
-		body["overlap"], e.Level = jsontext.Must(schedule.Overlap), worker.LevelDeploys
+		body["overlap"] = jsontext.Must(schedule.Overlap)
 	}
 	if schedule.CatchUp != 0 {
-		body["catch_up_millis"], e.Level = jsontext.Must(schedule.CatchUp.Milliseconds()), worker.LevelDeploys
+		body["catch_up_millis"] = jsontext.Must(schedule.CatchUp.Milliseconds())
 	}
 	e.Body = jsontext.Must(body)
 	_, err = s.atSchedules(ctx, e)
 	return err
 }
 
-// PauseSchedule keeps a schedule from starting sagas. Those that it has started go on. It needs feature level 12.
+// PauseSchedule keeps a schedule from starting sagas. Those that it has started go on.
 func (s *Saga) PauseSchedule(ctx context.Context, name string) error {
 	return s.switchSchedule(ctx, name, "/pause")
 }
@@ -88,7 +86,7 @@ func (s *Saga) ResumeSchedule(ctx context.Context, name string) error {
 func (s *Saga) switchSchedule(ctx context.Context, name, below string) error {
 	err := checkWord("a schedule's name", name)
 	if err == nil {
-		e := &cluster.Exchange{Call: cluster.CallChange, Method: "POST", Path: "/" + name + below, Body: []byte("{}"), Level: worker.LevelDeploys}
+		e := &cluster.Exchange{Call: cluster.CallChange, Method: "POST", Path: "/" + name + below, Body: []byte("{}")}
 		_, err = s.atSchedules(ctx, e)
 	}
 	return err

@@ -57,10 +57,10 @@ func (h *SagaHandle) Signal(ctx context.Context, name string, value any) (saga S
 // Send sends a signal, which may come before the saga reaches its wait. For a [Wait], the first one wins. For a
 // [WaitAny], they queue. It is sent at once.
 //
-// Inside a transaction, a [Step] or a [Local] step, [Config].Strict refuses it with [ErrNotPrepared], and the transaction
+// Inside a transaction, a [Step] or a [Local] step, it is refused with [ErrNotPrepared], and the transaction
 // fails. Use [Transaction.Signal] or [Outbox.Send] there, or pass [Independent] to send it at once on purpose.
 func (h *SagaHandle) Send(ctx context.Context, signal Signal) (saga SagaDescription, err error) {
-	if err := h.client.checkAtOnce(ctx, "a signal", signalAdvice("Transaction.Signal", "Outbox.Send")); err != nil {
+	if err := checkAtOnce(ctx, "a signal", signalAdvice("Transaction.Signal", "Outbox.Send")); err != nil {
 		return saga, err
 	}
 	signal = signal.withID()
@@ -72,10 +72,10 @@ func (h *SagaHandle) Send(ctx context.Context, signal Signal) (saga SagaDescript
 }
 
 // SignalOrStart starts the saga unless it exists, whatever its input is, and signals it. Unlike [Saga.Start], it is
-// sent at once, so [Config].Strict refuses it inside a transaction: see [Transaction.SignalOrStart].
+// sent at once, so it is refused inside a transaction: see [Transaction.SignalOrStart].
 func (s *Saga) SignalOrStart(ctx context.Context, key string, signal Signal, input any) (*SagaHandle, error) {
 	h := s.Handle(key)
-	if err := s.client.checkAtOnce(ctx, "a signal", signalAdvice("Transaction.SignalOrStart", "Outbox.SignalOrStart")); err != nil {
+	if err := checkAtOnce(ctx, "a signal", signalAdvice("Transaction.SignalOrStart", "Outbox.SignalOrStart")); err != nil {
 		return h, err
 	}
 	encoded, err := signal.withID().encodeWithStart(input)
@@ -85,11 +85,11 @@ func (s *Saga) SignalOrStart(ctx context.Context, key string, signal Signal, inp
 	return h, h.change(ctx, "POST", "/signals", jsontext.Must(encoded), &struct{}{})
 }
 
-// checkAtOnce fails the transaction of ctx, if that or this client is strict, because no rollback would take the request
-// back. advice returns what the program should do instead.
-func (c *Client) checkAtOnce(ctx context.Context, what string, advice func(*Transaction) string) error {
+// checkAtOnce fails the transaction of ctx, because no rollback would take the request back.
+// advice returns what the program should do instead.
+func checkAtOnce(ctx context.Context, what string, advice func(*Transaction) string) error {
 	for t := innermost(ctx); t != nil && !t.isCall; t = t.outer {
-		if (c.isStrict || t.client.isStrict) && t.binds(ctx) {
+		if t.binds(ctx) {
 			return t.change(what, func() error {
 				return mistakef("%s would be sent at once, even if the transaction around it rolls back: %s. "+
 					"To send it at once on purpose, pass triumvir.Independent(ctx)", what, advice(t))

@@ -59,14 +59,12 @@ type Transaction struct {
 
 	mu          sync.Mutex
 	phase       phase
-	failure     error           // why it cannot commit any more
-	running     []string        // the blocks and nested calls that have not ended
-	openBlocks  map[string]bool // the participants at which a block of At runs
-	alreadyDone error           // what its own Once has found
-	leak        error           // why work may have been committed outside of it
-	wasLost     bool            // whether a database connection has failed
-	entered     []string        // its databases, in the order of their first use
-	lastUsed    string          // where it has probably waited, if it was blocked
+	failure     error    // why it cannot commit any more
+	running     []string // the blocks and nested calls that have not ended
+	alreadyDone error    // what its own Once has found
+	wasLost     bool     // whether a database connection has failed
+	entered     []string // its databases, in the order of their first use
+	lastUsed    string   // where it has probably waited, if it was blocked
 	results     json.RawMessage
 	goroutines  []goroutine // of Go
 	firstError  error       // of the work or of those
@@ -88,8 +86,7 @@ func (c *Client) newTransaction(ctx context.Context, id, firstAttempt string) *T
 	return &Transaction{
 		client: c, id: id, firstAttempt: firstAttempt, outer: innermost(ctx),
 		ended: make(chan struct{}), parts: map[string]fields{}, drivers: c.drivers, branches: map[string]*branch.Shared{},
-		needs:      pools.Needs{Holders: &c.holders, Until: time.Now().Add(c.link.Patience), Conflictf: conflictf},
-		openBlocks: map[string]bool{},
+		needs: pools.Needs{Holders: &c.holders, Until: time.Now().Add(c.link.Patience), Conflictf: conflictf},
 	}
 }
 
@@ -296,12 +293,20 @@ func (t *Transaction) isSpoiled() bool {
 	return false
 }
 
+// leak returns why work may have been committed outside the transaction, or nil. The transaction is no longer open.
+func (t *Transaction) leak() (err error) {
+	for _, shared := range t.branches {
+		err = cmp.Or(err, shared.Leak())
+	}
+	return err
+}
+
 func (t *Transaction) mayRetry(err error) bool {
 	t.mu.Lock()
-	leak, wasLost := t.leak, t.wasLost
+	wasLost := t.wasLost
 	t.mu.Unlock()
 	// Even if RetryOn names the error: the work could be applied twice.
-	if leak != nil || errors.Is(err, ErrUnknown) || errors.Is(err, ErrAlreadyDone) {
+	if t.leak() != nil || errors.Is(err, ErrUnknown) || errors.Is(err, ErrAlreadyDone) {
 		return false
 	}
 	retryOn := t.client.retryOn

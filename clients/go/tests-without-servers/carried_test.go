@@ -204,9 +204,8 @@ func (b *ballot) answer(r *http.Request) scriptedAnswer {
 	}
 	step, usual := "request", "committed"
 	switch {
-	case body.Carried == nil && body.NotCarried == nil:
-		step = "request without a word"
 	case body.Carried == nil:
+		equal(b.t, body.NotCarried != nil, true)
 	case !body.Carried.Proved:
 		step = "ask"
 	case body.Wait == "recorded":
@@ -325,7 +324,6 @@ func TestMoreCasesOfCarriedVotes(t *testing.T) {
 			map[string]string{"record": "forbidden", "hand over": "forbidden"}, "refused", voted + "record; close 0, close 1; hand over; abort",
 		},
 		"a driver without codes": {map[string]string{"vote 0": "uncoded"}, "failed", voted + "close 0, close 1; abort"},
-		"an earlier cluster":     {map[string]string{"offer 0": "older", "offer 1": "older"}, "committed", asUsual + " without a word"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newBallot(t, c.answers).expect(c.result, c.sends).attempt(t.Context()) })

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,10 +25,42 @@ func TestVariablesOfTheApplication(t *testing.T) {
 	fails(t, silent.Transact(t.Context(), putKey), triumvir.ErrUnavailable, "does not use HTTP_PROXY")
 }
 
+func TestVariablesWithoutThePrefixAreRefused(t *testing.T) {
+	directory, given := t.TempDir(), []string{gateway(t, nil)}
+	t.Setenv("TRIUMVIR_REPLICAS", "")
+	t.Setenv("TRIUMVIR_CREDENTIALS", "")
+	t.Setenv("REPLICAS", given[0])
+	fails(t, errorOf(triumvir.New(triumvir.Config{})), nil, "set TRIUMVIR_REPLICAS")
+	must(triumvir.New(triumvir.Config{Replicas: given}))
+	t.Setenv("TRIUMVIR_REPLICAS", given[0])
+	must(triumvir.New(triumvir.Config{}))
+
+	write(filepath.Join(directory, "ca.crt"), "")
+	t.Setenv("CREDENTIALS", directory)
+	fails(t, errorOf(triumvir.New(triumvir.Config{})), nil, "set TRIUMVIR_CREDENTIALS")
+	fails(t, errorOf(triumvir.New(triumvir.Config{Credentials: directory})), nil, "tls.crt")
+}
+
+func TestTheMessagesOfAPart(t *testing.T) {
+	var sent atomic.Value
+	client := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		sent.Store(string(p.body))
+		return 200, `{"id": "00000000-0001-7000-8000-000000000001", "participants": [], "results": {}}`
+	})
+	ok(t, client.Transact(t.Context(), func(_ Context, txn *Transaction) error {
+		return txn.Add("events", triumvir.Publish(
+			triumvir.Message{To: "a", Data: []byte{255}, Headers: map[string]string{"h": "\x00"}},
+			triumvir.Message{To: "b", Key: "k", Tombstone: true, Partition: new(uint32)},
+		))
+	}))
+	contains(t, sent.Load().(string), regexp.QuoteMeta(
+		`"publish":[{"base64":"/w==","headers":{"h":{"hex":"00"}},"to":"a"},{"key":"k","partition":0,"to":"b","tombstone":true}]`))
+}
+
 func TestMessageID(t *testing.T) {
 	record := triumvir.Received{Topic: "a", Partition: 1, Offset: 2, Timestamp: time.UnixMilli(3)}
 	for want, headers := range map[string]map[string]string{
-		"older":   {"triumvir_id": "older"},
+		"alone":   {"triumvir_id": "alone"},
 		"own":     {"triumvir_id": "own", "triumvir_topic": "a"},
 		"a/1/2/3": {"triumvir_id": "copied", "triumvir_topic": "b"},
 	} {

@@ -14,18 +14,14 @@ import (
 
 // A package imports only those of earlier layers. The compiler keeps applications out of the internal ones.
 var layers = [][]string{
-	{"internal/jsontext", "internal/released", "internal/sqltext", "internal/sqlwatch", "internal/tasks", "internal/tuning"},
+	{"internal/jsontext", "internal/sqltext", "internal/sqlwatch", "internal/tasks", "internal/tuning"},
 	{"internal/cluster", "internal/sqlproxy"},
 	{"internal/branch", "internal/worker"},
-	{"internal/ledger", "internal/passed", "internal/pools"},
+	{"internal/ledger", "internal/pools"},
 	{"."},
 	{"triumvirpgx/internal/pgxconn"},
-	{"triumvirpgx/internal/passed", "triumvirtest/internal/fake"},
 	{"triumvirgorm", "triumvirpgx", "triumvirtest"},
 }
-
-// Only the file that keeps the public names of such a package imports it. That file has the package's name.
-var superseded = []string{"passed", "fake"}
 
 func layerOf(directory string) int {
 	return slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, directory) })
@@ -42,8 +38,7 @@ func TestTheLayers(t *testing.T) {
 		}
 		for _, spec := range must(parser.ParseFile(token.NewFileSet(), "../"+file, nil, parser.ImportsOnly)).Imports {
 			below, isOurs := strings.CutPrefix(must(strconv.Unquote(spec.Path.Value)), "triumvir.dev/triumvir")
-			name := path.Base(below)
-			if isOurs && (layerOf(path.Join(".", below)) >= own || slices.Contains(superseded, name) && path.Base(file) != name+".go") {
+			if isOurs && layerOf(path.Join(".", below)) >= own {
 				t.Errorf("%s must not import %s", file, spec.Path.Value)
 			}
 		}

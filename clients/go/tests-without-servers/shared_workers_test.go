@@ -3,7 +3,6 @@ package tests
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -86,19 +85,10 @@ func reaches(t *testing.T, saga *triumvir.SagaHandle, state string) triumvir.Sag
 
 func call(name string) triumvir.Call { return triumvir.Call{Name: name, Do: returning(name, nil)} }
 
-// givesUp is the same test for a cluster and for the fake.
-func givesUp(t *testing.T, client *triumvir.Client, retry triumvir.Retry, attempts int) {
-	keys, refunds := make(chan string, 100), make(chan *Attempt, 100)
-	ctx, order := workingWith(t, client, triumvir.Call{
-		Name: "charge", Retry: retry, Timeout: time.Minute,
-		Do:   func(_ Context, a *Attempt) (any, error) { keys <- a.Key(); return nil, errors.New("no answer") },
-		Undo: func(_ Context, a *Attempt) error { refunds <- a; return nil },
-	}, call("ship"))
-	equal(t, must(must(order.Start(ctx, "1", nil)).Wait(ctx)), "undone")
-	if len(keys) != attempts || len(refunds) != 1 {
-		t.Fatal(len(keys), "attempts, and compensations:", len(refunds))
+// beating sends heartbeats for this time, or until one fails.
+func beating(ctx Context, a *Attempt, progress any, duration time.Duration) (err error) {
+	for end := time.Now().Add(duration); err == nil && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		err = cmp.Or(a.Heartbeat(ctx, progress), ctx.Err())
 	}
-	refund := <-refunds
-	equal(t, []bool{refund.GivenUp(), refund.StepKey() == <-keys, refund.StepKey() == refund.Key()}, []bool{true, true, false})
-	fails(t, refund.ResultOf("charge", new(any)), nil, "was given up")
+	return err
 }

@@ -62,18 +62,11 @@ func TestWorkThatIsTooSlowIsNotPromptAgain(t *testing.T) {
 }
 
 func TestTheConnectionOfAnotherDatabase(t *testing.T) {
-	const wrong = "connection for orders leads to another database.*Check its URL"
-	each(t, func(t *testing.T, s *stack) {
-		r := newRow()
-		fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			return s.pools["stock"].at(ctx, txn, "orders", func(h handle) error { return h.exec(r.insert()) })
-		}), triumvir.ErrNotPrepared, wrong)
-		r.isNowhere(t)
-	})
-	eachDriver(t, func(t *testing.T, s *shop) {
+	const wrong = "connection for stock leads to another database.*Check its URL"
+	eachShop(t, func(t *testing.T, s *shop) {
 		s.orders, s.stock = s.stock, s.orders
 		s.Client = must(triumvir.New(s.config()))
-		s.refuses(triumvir.ErrNotPrepared, strings.Replace(wrong, "orders", "stock", 1), nil)
+		s.refuses(triumvir.ErrNotPrepared, wrong, nil)
 	})
 }
 
@@ -92,9 +85,14 @@ func TestTheErrorAboutAMissingTableOfMarkersNamesTheGrant(t *testing.T) {
 
 func TestTheConnectionOfAnotherDatabaseAfterTheRightOne(t *testing.T) {
 	s := plainShop(t)
-	s.commits(nil)
-	fails(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-		return stacks[0].pools["stock"].at(ctx, txn, "orders", outOfStock)
+	own := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas}))
+	defer own.Close()
+	// A nested call brings its pools along, and the outer client checks them.
+	ok(t, own.Transact(t.Context(), func(ctx Context, _ *Transaction) error { return s.Transact(ctx, s.order(newRow(), nil)) }))
+	s.orders, s.stock = s.stock, s.orders
+	s.Client = must(triumvir.New(s.config()))
+	fails(t, own.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+		return s.Transact(ctx, s.order(newRow(), nil))
 	}), triumvir.ErrNotPrepared, "another database")
 }
 
@@ -114,6 +112,7 @@ func TestADatabaseThatHasMoved(t *testing.T) {
 func TestAnAbsentIdentityIsAskedForAgain(t *testing.T) {
 	s := plainShop(t)
 	var isKnown atomic.Bool
+	s.orders, s.stock = s.stock, s.orders
 	early := throughGateway(t, s.config(), func(p passage) (int, string) {
 		status, body := p.forward()
 		if !isKnown.Load() {
@@ -121,60 +120,43 @@ func TestAnAbsentIdentityIsAskedForAgain(t *testing.T) {
 		}
 		return status, body
 	})
-	ok(t, early.Transact(t.Context(), s.order(newRow(), nil)))
+	fails(t, early.Transact(t.Context(), s.order(newRow(), outOfStock)), errOutOfStock, "")
 	isKnown.Store(true)
 	time.Sleep(time.Second)
-	fails(t, early.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-		return stacks[0].pools["stock"].at(ctx, txn, "orders", outOfStock)
-	}), triumvir.ErrNotPrepared, "another database")
+	fails(t, early.Transact(t.Context(), s.order(newRow(), outOfStock)), triumvir.ErrNotPrepared, "another database")
 }
 
 // lockThenRead commits a row after the branch has begun, and expects to see it after LOCK TABLE.
-func lockThenRead(exec func(string) error, ask func(string, *string) error) error {
+func lockThenRead(ctx Context, h Handle) error {
 	r := newRow()
 	execute("orders", r.insert())
-	return cmp.Or(exec("set local work_mem = '5MB'"), exec("lock table t in share mode"), ask("select n::text from t where n = "+r.text(), new(string)))
+	return cmp.Or(h.Exec(ctx, "set local work_mem = '5MB'"), h.Exec(ctx, "lock table t in share mode"),
+		h.Ask(ctx, "select n::text from t where n = "+r.text(), new(string)))
 }
 
 func TestALockComesBeforeTheSnapshot(t *testing.T) {
 	onlyWithPostgres(t)
 	level := triumvir.Isolation(sql.LevelRepeatableRead)
-	each(t, func(t *testing.T, s *stack) {
-		at := func(block func(handle) error, options ...triumvir.BlockOption) error {
-			return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-				return s.pools["orders"].at(ctx, txn, "orders", block, append(options, level)...)
+	eachDriver(t, func(t *testing.T, s *shop) {
+		in := func(block func(Context) error, options ...triumvir.BlockOption) error {
+			return s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+				return txn.In(ctx, "orders", block, append(options, level)...)
 			})
 		}
-		ok(t, at(func(h handle) error {
+		ok(t, in(func(ctx Context) error {
+			const settings = "select concat(current_setting('transaction_isolation'), current_setting('lock_timeout'), count(*)) from pg_cursors where is_holdable"
 			var state string
-			err := lockThenRead(func(text string) error { return h.exec(text) }, h.ask)
-			ok(t, h.ask("select concat(current_setting('transaction_isolation'), current_setting('lock_timeout'), count(*)) from pg_cursors where is_holdable", &state))
+			err := lockThenRead(ctx, s.orders.Handle)
+			ok(t, s.orders.Ask(ctx, settings, &state))
 			equal(t, state, "repeatable read5s1")
 			return err
 		}))
-		fails(t, at(func(h handle) error { return h.exec("lock table t") }, triumvir.Once("packer", newRow().text())), triumvir.ErrNotPrepared, "old data")
-	})
-	eachDriver(t, func(t *testing.T, s *shop) {
-		ok(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			return txn.In(ctx, "orders", func(ctx Context) error {
-				// The guard is declared inside the savepoint, and again after the rollback.
-				fails(t, s.orders.Inner(ctx, func(h Handle) error {
-					exec := func(text string) error { return h.Exec(ctx, text) }
-					return cmp.Or(lockThenRead(exec, func(text string, into *string) error { return h.Ask(ctx, text, into) }), errOutOfStock)
-				}), errOutOfStock, "")
-				return nil
-			}, level)
+		lock := func(ctx Context) error { return s.orders.Exec(ctx, "lock table t") }
+		fails(t, in(lock, triumvir.Once("packer", newRow().text())), triumvir.ErrNotPrepared, "old data")
+		ok(t, in(func(ctx Context) error {
+			// The guard is declared inside the savepoint, and again after the rollback.
+			fails(t, s.orders.Inner(ctx, func(h Handle) error { return cmp.Or(lockThenRead(ctx, h), errOutOfStock) }), errOutOfStock, "")
+			return nil
 		}))
-	})
-}
-
-func TestASettingOfABlockDoesNotStayInThePool(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		var setting string
-		s.commits(t, func(h handle) error {
-			return h.exec(either("set search_path = elsewhere, public", "set @elsewhere = 'elsewhere'"))
-		})
-		ok(t, s.pools["orders"].ask(either("show search_path", "select coalesce(@elsewhere, '')"), &setting))
-		equal(t, strings.Contains(setting, "elsewhere"), false)
 	})
 }

@@ -176,14 +176,16 @@ func withoutIdentities(t *testing.T, config triumvir.Config) *triumvir.Client {
 
 func (p *primary) once(t *testing.T) {
 	once := triumvir.Once("packer", "1")
-	inBlock := func(t *testing.T, s *stack, dsn string) func() error {
-		own, pool := withoutIdentities(t, triumvir.Config{}), s.open(dsn)
-		t.Cleanup(pool.stop)
+	delivery := func(t *testing.T, library libraries.Library, dsn string) func() error {
+		_, config := ordersWith(t, library, dsn)
+		own := withoutIdentities(t, config)
 		return func() error {
-			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error { return pool.at(ctx, txn, "orders", outOfStock, once) })
+			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error {
+				return txn.In(ctx, "orders", func(Context) error { return errOutOfStock }, once)
+			})
 		}
 	}
-	fails(t, inBlock(t, stacks[0], p.owner)(), errOutOfStock, "") // It creates the table.
+	fails(t, delivery(t, libraries.All[0], p.owner)(), errOutOfStock, "") // It creates the table.
 	must(p.Exec("grant select, insert on triumvir_received to narrow"))
 	must(p.Exec("insert into triumvir_received values ('packer', '1', " + either("now())", "'', now())")))
 	confirms := func(t *testing.T, deliver func() error) {
@@ -199,16 +201,5 @@ func (p *primary) once(t *testing.T) {
 		stop()
 		fails(t, deliver(), triumvir.ErrAlreadyDone, "packer")
 	}
-	for _, s := range stacks {
-		t.Run("At with "+s.name, func(t *testing.T) { confirms(t, inBlock(t, s, p.narrow)) })
-	}
-	eachWarned(t, func(t *testing.T, library libraries.Library) {
-		_, config := ordersWith(t, library, p.narrow)
-		own := withoutIdentities(t, config)
-		confirms(t, func() error {
-			return own.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error {
-				return txn.In(ctx, "orders", func(Context) error { return errOutOfStock }, once)
-			})
-		})
-	})
+	eachWarned(t, func(t *testing.T, library libraries.Library) { confirms(t, delivery(t, library, p.narrow)) })
 }

@@ -39,18 +39,18 @@ func payments(w http.ResponseWriter, r *http.Request) {
 
 func TestPartsResultsAndHooks(t *testing.T) {
 	var key, payment json.RawMessage
-	r, afterwards := newRow(), newRow()
+	s, r, afterwards := plainShop(t), newRow(), newRow()
 	pay := func(amount int) error {
-		return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+		return s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
 			putKey(ctx, txn)
 			txn.Add("keys", triumvir.Operations(triumvir.Operation{"get": {"key": txn.ID()}}))
 			txn.Add("payments", triumvir.Request(amount))
 			txn.OnCommit(func() {
 				ok(t, errors.Join(txn.Result("keys", &key), txn.Result("payments", &payment)))
-				ok(t, client.Transact(ctx, stacks[0].order(afterwards, nil)))
+				ok(t, s.Transact(ctx, s.order(afterwards, nil)))
 				equal(t, must(client.Abort(ctx, txn.ID())), triumvir.Committed)
 			})
-			return stacks[0].order(r, nil)(ctx, txn)
+			return s.order(r, nil)(ctx, txn)
 		})
 	}
 	refused := pay(200).(*triumvir.RefusedError)
@@ -66,7 +66,8 @@ func TestPartsResultsAndHooks(t *testing.T) {
 func TestOneRequestWithTheTraceContext(t *testing.T) {
 	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	var others atomic.Int32
-	traced := throughGateway(t, triumvir.Config{Trace: func(_ Context, header http.Header) {
+	s := plainShop(t)
+	traced := throughGateway(t, triumvir.Config{Databases: s.config().Databases, Trace: func(_ Context, header http.Header) {
 		header.Set("traceparent", parent)
 		header.Set("tracestate", "two\r\nlines")
 		header.Set("Idempotency-Key", "would let net/http replay the request")
@@ -79,7 +80,7 @@ func TestOneRequestWithTheTraceContext(t *testing.T) {
 		return p.forward()
 	})
 	until(t, "a transaction needs only its commit request", func() bool {
-		ok(t, traced.Transact(t.Context(), stacks[0].order(newRow(), nil)))
+		ok(t, traced.Transact(t.Context(), s.order(newRow(), nil)))
 		return others.Swap(0) == 0
 	})
 }
@@ -188,7 +189,7 @@ func TestMutualTLS(t *testing.T) {
 
 func TestTheProgramsOfThePages(t *testing.T) {
 	onlyWithPostgres(t)
-	t.Setenv("REPLICAS", strings.Join(cluster.Replicas, ","))
+	t.Setenv("TRIUMVIR_REPLICAS", strings.Join(cluster.Replicas, ","))
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	for page, example := range map[string]string{"go.md": "client", "drivers-go.md": "driver"} {
 		program := "../../../docs/examples/go/" + example + "/main.go"
@@ -232,14 +233,14 @@ func TestASilentReplicaIsOvertaken(t *testing.T) {
 }
 
 func TestAForeignAnswerMayHideACommit(t *testing.T) {
-	r := newRow()
-	refusing := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+	s, r := plainShop(t), newRow()
+	refusing := throughGateway(t, s.config(), func(p passage) (int, string) {
 		if status, body := p.forward(); p.call == "transactions" {
 			return status, body
 		}
 		return http.StatusForbidden, "<html>"
 	})
-	fails(t, refusing.Transact(t.Context(), stacks[0].order(r, nil)), triumvir.ErrUnknown, "address of a replica")
+	fails(t, refusing.Transact(t.Context(), s.order(r, nil)), triumvir.ErrUnknown, "address of a replica")
 	r.isEverywhere(t)
 	fails(t, errorOf(refusing.Saga("hidden").Start(t.Context(), "1", nil)), triumvir.ErrUnknown, "address of a replica")
 }
@@ -247,13 +248,14 @@ func TestAForeignAnswerMayHideACommit(t *testing.T) {
 func TestANestedCallJoinsTheSameClusterOnly(t *testing.T) {
 	s, joined, separate := plainShop(t), newRow(), newRow()
 	respelt := throughGateway(t, s.config(), passage.forward)
-	another := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+	apart := plainShop(t)
+	another := throughGateway(t, apart.config(), func(p passage) (int, string) {
 		status, body := p.forward()
 		return status, strings.Replace(body, `"cluster":"`, `"cluster":"another`, 1)
 	})
 	fails(t, client.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
 		ok(t, respelt.Transact(ctx, s.order(joined, nil)))
-		ok(t, another.Transact(ctx, stacks[0].order(separate, nil)))
+		ok(t, another.Transact(ctx, apart.order(separate, nil)))
 		return errOutOfStock
 	}), errOutOfStock, "")
 	joined.isNowhere(t)

@@ -1,6 +1,6 @@
 package tests
 
-// The cases of docs/use/contract.md, by their numbers, with At and each driver. Cases 5 and 10 cannot occur in Go.
+// The cases of docs/use/contract.md that depend only on the driver. registered_test.go has those for each library.
 
 import (
 	"cmp"
@@ -18,47 +18,39 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"gorm.io/gorm"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/triumvirgorm"
 )
 
 // endsEarly expects the mistake both if the program goes on with errors, and if it ignores them.
-func endsEarly(t *testing.T, s *stack, pattern string, end func(handle) error) {
+func (s *shop) endsEarly(pattern, end string) {
+	s.t.Helper()
 	later := newRow()
-	goOn := func(h handle) error { return cmp.Or(end(h), h.exec(later.insert())) }
-	s.refuses(t, triumvir.ErrNotPrepared, pattern, goOn)
-	s.refuses(t, triumvir.ErrNotPrepared, pattern, func(h handle) error { goOn(h); return nil })
-	later.isNowhere(t)
-}
-
-func Test01CommitInTheBlock(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		endsEarly(t, s, "orders: COMMIT", func(h handle) error { defer h.rollback(); return h.commit() })
-		endsEarly(t, s, "orders: COMMIT", func(h handle) error { return h.exec("commit") })
-		endsEarly(t, s, "orders: COMMIT", func(h handle) error { return h.exec(either("select 1; end", "begin")) })
+	s.refuses(triumvir.ErrNotPrepared, pattern, func(ctx Context, _ *Transaction) error {
+		return cmp.Or(s.orders.Exec(ctx, end), s.orders.Write(ctx, later.n()))
 	})
+	s.refuses(triumvir.ErrNotPrepared, pattern, s.ignoring(end, later.insert()))
+	later.isNowhere(s.t)
 }
 
-func Test02RollbackInTheBlock(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		endsEarly(t, s, "orders: a rollback", func(h handle) error { return h.rollback() })
-		endsEarly(t, s, "orders: a rollback", func(h handle) error { return h.exec("/* again */ ROLLBACK") })
-		s.refuses(t, triumvir.ErrNotPrepared, "defer tx.Rollback", func(h handle) error { defer h.rollback(); return nil })
-		s.refuses(t, errOutOfStock, "^out of stock$", func(h handle) error { defer h.rollback(); return errOutOfStock })
+func Test01And02StrayEnds(t *testing.T) {
+	eachDriver(t, func(t *testing.T, s *shop) {
+		s.endsEarly("orders: COMMIT", "commit")
+		s.endsEarly("orders: COMMIT", either("select 1; end", "commit work"))
+		s.endsEarly("orders: a rollback", "/* again */ ROLLBACK")
 	})
 }
 
 func Test03AConnectionThatIsBackInItsPoolIsNotTouched(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		var old handle
+	eachDriver(t, func(t *testing.T, s *shop) {
+		var old Handle
 		late := newRow()
-		s.commits(t, func(h handle) error { old = h; return nil })
-		s.commits(t, func(handle) error {
-			fails(t, old.exec(late.insert()), nil, "has ended|already been committed")
-			fails(t, old.ask(late.insert(), new(string)), nil, "has ended|already been committed")
-			old.rollback()
+		s.commits(func(ctx Context, _ *Transaction) error {
+			return s.orders.Inner(ctx, func(h Handle) error { old = h; return nil })
+		})
+		s.commits(func(Context, *Transaction) error {
+			fails(t, old.Write(t.Context(), late.n()), nil, "has ended|already been committed")
+			fails(t, old.Ask(t.Context(), late.insert(), new(string)), nil, "has ended|already been committed")
 			return nil
 		})
 		late.isNowhere(t)
@@ -66,16 +58,16 @@ func Test03AConnectionThatIsBackInItsPoolIsNotTouched(t *testing.T) {
 }
 
 func Test04TheConnectionGoesBackAsItCame(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		pool, timeout := s.pools["orders"], either("show lock_timeout", "select @@innodb_lock_wait_timeout")
-		session := either("select pg_backend_pid()::text", "select /*M! 0 * */ connection_id()")
-		for _, end := range []func(handle) error{func(handle) error { return nil }, outOfStock, func(h handle) error { return h.commit() }} {
+	timeout := either("show lock_timeout", "select @@innodb_lock_wait_timeout")
+	session := either("select pg_backend_pid()::text", "select /*M! 0 * */ connection_id()")
+	eachDriver(t, func(t *testing.T, s *shop) {
+		for _, end := range []triumvir.Work{s.ignoring(), outOfStock, s.ignoring("commit")} {
 			var inside, outside [2]string
-			client.Transact(t.Context(), s.order(newRow(), func(h handle) error {
-				return errors.Join(h.ask(timeout, &inside[0]), h.ask(session, &inside[1]), end(h))
+			s.Transact(t.Context(), s.order(newRow(), func(ctx Context, txn *Transaction) error {
+				return errors.Join(s.orders.Ask(ctx, timeout, &inside[0]), s.orders.Ask(ctx, session, &inside[1]), end(ctx, txn))
 			}))
-			r := newRow()
-			ok(t, errors.Join(pool.ask(timeout, &outside[0]), pool.ask(session, &outside[1]), pool.exec(t.Context(), r.insert())))
+			ctx, r := t.Context(), newRow()
+			ok(t, errors.Join(s.orders.Ask(ctx, timeout, &outside[0]), s.orders.Ask(ctx, session, &outside[1]), s.orders.Write(ctx, r.n())))
 			equal(t, inside[0], either("5s", "5"))
 			equal(t, outside, [2]string{either("0", "50"), inside[1]})
 			r.isIn(t, "orders")
@@ -83,18 +75,14 @@ func Test04TheConnectionGoesBackAsItCame(t *testing.T) {
 	})
 }
 
-func Test06AutocommitMode(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) { s.refuses(t, errOutOfStock, "", outOfStock) })
-}
-
 func Test07TheIsolationLevel(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		r, pool := s.commits(t, nil), s.another(t, "").pools["orders"]
+	eachDriver(t, func(t *testing.T, s *shop) {
+		r := s.commits(nil)
 		isSerializable := func(options ...triumvir.BlockOption) (is bool) {
-			client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-				return pool.at(ctx, txn, "orders", func(h handle) error {
+			s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+				return txn.In(ctx, "orders", func(ctx Context) error {
 					var level string
-					ok(t, h.ask(either("show transaction_isolation", r.query()), &level))
+					ok(t, s.orders.Ask(ctx, either("show transaction_isolation", r.query()), &level))
 					// At this level, a plain read in MySQL locks the row.
 					is = level == "serializable" || errorOf(auditors["orders"].Exec(r.query()+" for update nowait")) != nil
 					return errOutOfStock
@@ -104,109 +92,63 @@ func Test07TheIsolationLevel(t *testing.T) {
 		}
 		equal(t, isSerializable(triumvir.Isolation(sql.LevelSerializable)), true)
 		equal(t, isSerializable(), false)
-		ok(t, pool.exec(t.Context(), "set session "+either("characteristics as ", "")+"transaction isolation level serializable"))
+		ok(t, s.orders.Exec(t.Context(), "set session "+either("characteristics as ", "")+"transaction isolation level serializable"))
 		equal(t, isSerializable(), true)
 	})
 }
 
-func Test07SetTransaction(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		err := client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			return s.pools["orders"].at(ctx, txn, "orders", func(h handle) error {
-				var level string
-				if err := h.exec("set transaction isolation level serializable"); err != nil {
-					return err
-				}
-				ok(t, h.ask("show transaction_isolation", &level))
-				equal(t, level, "serializable")
-				return nil
-			})
-		})
-		if either(true, false) {
-			ok(t, err)
-		} else {
-			fails(t, err, triumvir.ErrNotPrepared, "option triumvir.Isolation")
-		}
-	})
-}
-
 func Test08NestedCalls(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		joined, alone, attempts := newRow(), newRow(), 0
-		ok(t, client.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
-			err := client.Transact(ctx, s.order(joined, nil))
+	eachDriver(t, func(t *testing.T, s *shop) {
+		other, joined, alone, attempts := newShop(t, s.library), newRow(), newRow(), 0
+		ok(t, s.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+			err := s.Transact(ctx, s.order(joined, nil))
 			if attempts++; attempts == 1 {
-				ok(t, client.Transact(triumvir.Independent(ctx), s.order(alone, nil)))
+				ok(t, other.Transact(triumvir.Independent(ctx), other.order(alone, nil)))
 				return triumvir.ErrConflict
 			}
 			return err
 		}))
 		joined.isEverywhere(t)
 		alone.isEverywhere(t)
-
-		twice := newRow()
-		fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			return s.write(ctx, txn, "stock", twice, func(handle) error { return client.Transact(ctx, s.order(twice, nil)) })
-		}), triumvir.ErrNotPrepared, "one block")
-		twice.isNowhere(t)
 	})
 }
 
 func Test09TheErrorOfABlockIsIgnored(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		r, lost := newRow(), newRow()
-		after := func(failing triumvir.Work) error {
-			return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-				failing(ctx, txn)
-				return s.order(r, nil)(ctx, txn)
-			})
-		}
-		fails(t, after(func(ctx Context, txn *Transaction) error {
-			return s.write(ctx, txn, "orders", lost, outOfStock)
-		}), triumvir.ErrNotPrepared, "block at orders has failed.*out of stock")
-		fails(t, after(func(ctx Context, _ *Transaction) error {
-			return client.Transact(ctx, func(Context, *Transaction) error { return errOutOfStock })
-		}), triumvir.ErrNotPrepared, "nested transaction has failed")
-		fails(t, after(func(ctx Context, txn *Transaction) error {
-			return s.write(ctx, txn, "orders", lost, func(handle) error { return cmp.Or(putKey(ctx, txn), errOutOfStock) }, triumvir.Savepoint())
-		}), triumvir.ErrNotPrepared, "cannot take back")
-		r.isNowhere(t)
-		ok(t, after(func(ctx Context, txn *Transaction) error {
-			return s.write(ctx, txn, "orders", lost, outOfStock, triumvir.Savepoint())
-		}))
-		r.isEverywhere(t)
-		lost.isNowhere(t)
-	})
-}
-
-func Test09TheErrorOfAStatementIsIgnored(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		ignore := func(h handle) error { h.exec("insert into t values (null)"); return nil }
-		s.commits(t, func(h handle) error { return errors.Join(h.exec("savepoint a"), ignore(h), h.exec("rollback to a")) })
-		if isMySQL {
-			s.commits(t, ignore) // Each statement has a savepoint of its own.
-			return
-		}
-		s.refuses(t, triumvir.ErrNotPrepared, "statement in this block has failed", ignore)
-		s.refuses(t, triumvir.ErrNotPrepared, "has failed", func(h handle) error { h.exec("insert into t values ($1)", 1, 2); return nil })
+	eachDriver(t, func(t *testing.T, s *shop) {
+		s.refuses(triumvir.ErrNotPrepared, "nested transaction has failed", func(ctx Context, _ *Transaction) error {
+			s.Transact(ctx, outOfStock)
+			return nil
+		})
+		s.refuses(triumvir.ErrNotPrepared, "cannot take back", func(ctx Context, txn *Transaction) error {
+			txn.In(ctx, "orders", func(ctx Context) error { return cmp.Or(putKey(ctx, txn), errOutOfStock) }, triumvir.Savepoint())
+			return nil
+		})
+		s.refuses(triumvir.ErrNotPrepared, "has failed", func(ctx Context, _ *Transaction) error {
+			s.orders.Execer.ExecContext(ctx, "insert into t values "+either("($1)", "(?)"), 1, 2)
+			return nil
+		})
 	})
 }
 
 func Test11TheTransactionIsUsedAfterItsEnd(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		var left errgroup.Group
 		r, inBlock, ended := newRow(), make(chan bool), make(chan bool)
-		fails(t, client.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error {
+		fails(t, s.Begin(t.Context(), "", func(ctx Context, txn *Transaction) error {
 			left.Go(func() error {
 				defer close(inBlock)
-				err := s.order(r, func(handle) error { inBlock <- true; <-ended; return nil })(ctx, txn)
+				err := s.orderWith(r, func(ctx Context, _ *Transaction) error {
+					inBlock <- true
+					<-ended
+					return s.orders.Exec(ctx, "select 1")
+				})(ctx, txn)
 				fails(t, putKey(ctx, txn), triumvir.ErrNotPrepared, "has ended")
-				fails(t, client.Transact(ctx, s.order(r, nil)), triumvir.ErrNotPrepared, "has ended")
+				fails(t, s.Transact(ctx, s.order(r, nil)), triumvir.ErrNotPrepared, "has ended")
 				return err
 			})
 			<-inBlock
 			return nil
-		}), triumvir.ErrNotPrepared, "ends before the block at orders")
+		}), triumvir.ErrNotPrepared, "ends before a block at stock")
 		close(ended)
 		fails(t, left.Wait(), triumvir.ErrNotPrepared, "has ended")
 		r.isNowhere(t)
@@ -216,38 +158,41 @@ func Test11TheTransactionIsUsedAfterItsEnd(t *testing.T) {
 func Test11WorkThatComesAfterTheCommitIsLogged(t *testing.T) {
 	var log strings.Builder
 	var ended *Transaction
-	logging := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Logger: slog.New(slog.NewTextHandler(&log, nil))}))
-	ok(t, logging.Transact(t.Context(), func(_ Context, txn *Transaction) error { ended = txn; return nil }))
-	fails(t, stacks[0].order(newRow(), nil)(t.Context(), ended), triumvir.ErrNotPrepared, "has ended")
-	fails(t, errors.New(log.String()), nil, "too late.*"+ended.ID()+".*block at stock")
+	s := plainShop(t)
+	config := s.config()
+	config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	ok(t, must(triumvir.New(config)).Transact(t.Context(), func(_ Context, txn *Transaction) error { ended = txn; return nil }))
+	fails(t, s.orderWith(newRow(), nil)(t.Context(), ended), triumvir.ErrNotPrepared, "has ended")
+	contains(t, log.String(), "too late.*"+ended.ID()+".*block at stock")
 }
 
 func Test12TheWorkIsCancelled(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		r := newRow()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		fails(t, client.Transact(ctx, s.order(r, func(handle) error { cancel(); return nil })), context.Canceled, "")
+		fails(t, s.Transact(ctx, s.order(r, func(Context, *Transaction) error { cancel(); return nil })), context.Canceled, "")
 
 		ctx, cancel = context.WithCancel(t.Context())
 		defer cancel()
-		fails(t, client.Transact(ctx, s.order(r, func(h handle) error {
+		fails(t, s.Transact(ctx, s.order(r, func(ctx Context, _ *Transaction) error {
 			time.AfterFunc(20*time.Millisecond, cancel)
 			defer func() { <-ctx.Done() }()
-			return h.exec(either("select pg_sleep(1)", "do sleep(1)"))
+			return s.orders.Exec(ctx, either("select pg_sleep(1)", "do sleep(1)"))
 		})), context.Canceled, "")
 		r.isNowhere(t)
-		s.commits(t, nil)
+		s.commits(nil)
 	})
 }
 
 func Test12TheCommitIsCancelled(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	// With a part, no votes are carried, and only the cluster commits.
+	eachDriver(t, func(t *testing.T, s *shop) {
 		for _, arrives := range []bool{true, false} {
 			ctx, cancel := context.WithCancel(t.Context())
 			var hasAsked atomic.Bool
 			r, id := newRow(), ""
-			err := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+			err := throughGateway(t, s.config(), func(p passage) (int, string) {
 				if p.call != "commit" || ctx.Err() != nil {
 					hasAsked.CompareAndSwap(false, p.call == "abort")
 					return p.forward()
@@ -259,7 +204,7 @@ func Test12TheCommitIsCancelled(t *testing.T) {
 				}
 				cancel()
 				return 0, ""
-			}).Transact(ctx, func(ctx Context, txn *Transaction) error { id = txn.ID(); return s.order(r, nil)(ctx, txn) })
+			}).Transact(ctx, func(ctx Context, txn *Transaction) error { id = txn.ID(); return s.order(r, putKey)(ctx, txn) })
 			cancel()
 			until(t, "the client asks for the outcome", hasAsked.Load)
 			switch {
@@ -277,28 +222,26 @@ func Test12TheCommitIsCancelled(t *testing.T) {
 }
 
 func Test13IdsAndNamesAreChecked(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		r := newRow()
-		for _, text := range []string{"x'; " + r.insert() + "; --", "", "../holds", "0198C1F0-7a55-4d2e-9c11-3f5b0a4e6c21"} {
-			fails(t, client.Join(t.Context(), text, s.order(r, nil)), triumvir.ErrRefused, "not the id")
-			fails(t, errorOf(client.Abort(t.Context(), text)), triumvir.ErrRefused, "not the id")
-			fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-				return s.pools["orders"].at(ctx, txn, text, outOfStock)
-			}), triumvir.ErrRefused, "not the name")
-		}
-		r.isNowhere(t)
-	})
+	s, r := plainShop(t), newRow()
+	for _, text := range []string{"x'; " + r.insert() + "; --", "", "../holds", "0198C1F0-7a55-4d2e-9c11-3f5b0a4e6c21"} {
+		fails(t, s.Join(t.Context(), text, s.order(r, nil)), triumvir.ErrRefused, "not the id")
+		fails(t, errorOf(s.Abort(t.Context(), text)), triumvir.ErrRefused, "not the id")
+		fails(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			return txn.In(ctx, text, nil)
+		}), triumvir.ErrRefused, "not the name")
+	}
+	r.isNowhere(t)
 }
 
 func Test13AJoinThatArrivesTwiceLeavesTheFirstAlone(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		r, second := newRow(), newRow()
-		ok(t, client.Transact(t.Context(), func(_ Context, txn *Transaction) error {
-			ok(t, client.Join(t.Context(), strings.ToUpper(txn.ID()), func(ctx Context, _ *Transaction) error {
-				return client.Transact(ctx, s.order(r, nil))
+		ok(t, s.Transact(t.Context(), func(_ Context, txn *Transaction) error {
+			ok(t, s.Join(t.Context(), strings.ToUpper(txn.ID()), func(ctx Context, _ *Transaction) error {
+				return s.Transact(ctx, s.order(r, nil))
 			}))
-			fails(t, client.Join(t.Context(), txn.ID(), s.order(second, nil)), nil, "XAER_DUPID|already in use")
-			fails(t, client.Join(t.Context(), txn.ID(), putKey), triumvir.ErrNotPrepared, "only joined")
+			fails(t, s.Join(t.Context(), txn.ID(), s.order(second, nil)), nil, "XAER_DUPID|already in use")
+			fails(t, s.Join(t.Context(), txn.ID(), putKey), triumvir.ErrNotPrepared, "only joined")
 			return errors.Join(txn.Add("orders", triumvir.Prepared()), txn.Add("stock", triumvir.Prepared()))
 		}))
 		r.isEverywhere(t)
@@ -307,34 +250,35 @@ func Test13AJoinThatArrivesTwiceLeavesTheFirstAlone(t *testing.T) {
 }
 
 func Test14AGatewayLosesTheAnswer(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	// With a part, no votes are carried, and only the cluster commits.
+	eachDriver(t, func(t *testing.T, s *shop) {
 		var commits atomic.Int32
 		r, statuses := newRow(), []int{504, 200}
-		ok(t, throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
+		ok(t, throughGateway(t, s.config(), func(p passage) (int, string) {
 			status, body := p.forward()
 			if p.call == "commit" && int(commits.Add(1)) <= len(statuses) {
 				return statuses[commits.Load()-1], `{"message": "timeout"}`
 			}
 			return status, body
-		}).Transact(t.Context(), s.order(r, nil)))
+		}).Transact(t.Context(), s.order(r, putKey)))
 		equal(t, int(commits.Load()) > len(statuses), true)
 		r.isEverywhere(t)
 	})
 }
 
 func Test15GoroutinesShareAClientAndATransaction(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		var requests errgroup.Group
 		for range 8 {
 			r := newRow()
 			defer r.isEverywhere(t)
 			requests.Go(func() error {
-				return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-					blocks, ctx := errgroup.WithContext(ctx)
-					for _, name := range databases {
-						blocks.Go(func() error { return s.write(ctx, txn, name, r, nil) })
+				return s.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
+					writes, ctx := errgroup.WithContext(ctx)
+					for _, database := range []Handle{s.orders.Handle, s.stock.Handle} {
+						writes.Go(func() error { return database.Write(ctx, r.n()) })
 					}
-					return blocks.Wait()
+					return writes.Wait()
 				})
 			})
 		}
@@ -343,42 +287,28 @@ func Test15GoroutinesShareAClientAndATransaction(t *testing.T) {
 }
 
 func Test16OnlyTransientErrorsAreRetried(t *testing.T) {
-	// Fails in the first attempt, so that a retry commits.
-	first := func(statement string) func(handle) error {
-		calls := 0
-		return func(h handle) error {
-			if calls++; calls > 1 {
-				return nil
+	onlyWithPostgres(t) // The others cannot change a timeout for one transaction.
+	eachDriver(t, func(t *testing.T, s *shop) {
+		// Fails in the first attempt, so that a retry commits.
+		first := func(statement string) triumvir.Work {
+			calls := 0
+			return func(ctx Context, _ *Transaction) error {
+				if calls++; calls > 1 {
+					return nil
+				}
+				return fmt.Errorf("wrapped: %w", s.orders.Exec(ctx, statement))
 			}
-			return fmt.Errorf("wrapped: %w", h.exec(statement))
 		}
-	}
-	each(t, func(t *testing.T, s *stack) {
-		s.refuses(t, nil, "missing", first("select 1 from missing"))
-		if !isMySQL {
-			s.refuses(t, nil, "statement timeout", first("set local statement_timeout = 1; select pg_sleep(100)"))
-		}
-		locked, holder := s.commits(t, nil), must(auditors["orders"].Begin())
+		s.refuses(nil, "statement timeout", first("set local statement_timeout = 1; select pg_sleep(100)"))
+		locked, holder := s.commits(nil), must(auditors["orders"].Begin())
 		defer holder.Rollback()
 		must(holder.Exec(locked.query() + " for update"))
-		s.commits(t, first(locked.query()+" for update nowait"))
-
-		var session string
-		s.commits(t, func(h handle) error {
-			if session == "" {
-				ok(t, h.ask(either("select pg_backend_pid()::text", "select connection_id()"), &session))
-				execute("orders", fmt.Sprintf(either("select pg_terminate_backend(%s)", "kill %s"), session))
-				until(t, "the session is gone", func() bool {
-					return !hasRow("orders", either("select from pg_stat_activity where pid = ", "select 1 from information_schema.processlist where id = ")+session)
-				})
-			}
-			return h.exec("select 1")
-		})
+		s.commits(first("set local lock_timeout = 1; " + locked.query() + " for update"))
 	})
 }
 
 func Test17AParticipantIsDown(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		var refusals atomic.Int32
 		handle := func(p passage) (int, string) {
 			if strings.Contains(string(p.body), "keys") && refusals.Add(-1) >= 0 {
@@ -394,11 +324,11 @@ func Test17AParticipantIsDown(t *testing.T) {
 			return errors.Join(s.order(r, nil)(ctx, txn), putKey(ctx, txn))
 		}
 		refusals.Store(math.MaxInt32)
-		fails(t, throughGateway(t, triumvir.Config{Patience: 1}, handle).Transact(t.Context(), work), triumvir.ErrUnavailable, "")
+		fails(t, throughGateway(t, triumvir.Config{Databases: s.config().Databases, Patience: 1}, handle).Transact(t.Context(), work), triumvir.ErrUnavailable, "")
 		r.isNowhere(t)
 		refusals.Store(2)
 		whileDown = 0
-		ok(t, throughGateway(t, triumvir.Config{}, handle).Transact(t.Context(), work))
+		ok(t, throughGateway(t, s.config(), handle).Transact(t.Context(), work))
 		equal(t, whileDown, 1)
 		r.isEverywhere(t)
 	})
@@ -407,19 +337,12 @@ func Test17AParticipantIsDown(t *testing.T) {
 func Test18ADeferredConstraint(t *testing.T) {
 	onlyWithPostgres(t) // The others defer none.
 	execute("orders", "create table if not exists late (n int unique deferrable initially deferred)")
-	const insert = "insert into late values (1), (1)"
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		r := newRow()
-		err := client.Transact(t.Context(), s.order(r, func(h handle) error { return h.exec(insert) }))
+		err := s.Transact(t.Context(), s.order(r, s.ignoring("insert into late values (1), (1)")))
 		equal(t, err.(interface{ SQLState() string }).SQLState(), "23505")
 		r.isNowhere(t)
 	})
-	db := openSQL(dsn("orders"))
-	defer db.Close()
-	translating := openGORM(db, gorm.Config{TranslateError: true})
-	fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-		return triumvirgorm.At(ctx, txn, "orders", translating, func(tx *gorm.DB) error { return tx.Exec(insert).Error })
-	}), gorm.ErrDuplicatedKey, "")
 }
 
 func Test19ValuesAreExactOrRefused(t *testing.T) {

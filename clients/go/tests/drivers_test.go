@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,126 +13,85 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"gorm.io/gorm"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/internal/sqltext"
-	"triumvir.dev/triumvir/triumvirgorm"
 	"triumvir.dev/triumvir/triumvirpgx"
 )
 
 // What careless code can do in Go, and with single drivers.
 
 func TestPanicAndGoexitRollBack(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachDriver(t, func(t *testing.T, s *shop) {
 		r := newRow()
 		var group sync.WaitGroup
-		group.Go(func() { client.Transact(t.Context(), s.order(r, func(handle) error { runtime.Goexit(); return nil })) })
+		group.Go(func() {
+			s.Transact(t.Context(), s.order(r, func(Context, *Transaction) error { runtime.Goexit(); return nil }))
+		})
 		group.Wait()
-		fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+		fails(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
 			defer func() { equal(t, recover(), "a bug") }()
-			return s.order(r, func(handle) error { panic("a bug") })(ctx, txn)
+			return s.orderWith(r, func(Context, *Transaction) error { panic("a bug") })(ctx, txn)
 		}), triumvir.ErrNotPrepared, "panic")
 		r.isNowhere(t)
 	})
 }
 
-func TestUnclosedRows(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
-		leaveOpen := func(h handle) error { return h.leaveOpen("select n from t") }
-		s.refuses(t, triumvir.ErrNotPrepared, "still open", func(h handle) error { return cmp.Or(leaveOpen(h), h.exec("select 1")) })
-		// As with the driver's own commit.
-		if strings.HasPrefix(s.name, "pgx") {
-			s.refuses(t, triumvir.ErrNotPrepared, "still open", leaveOpen)
-		} else {
-			s.commits(t, leaveOpen)
-		}
-	})
-}
-
 func TestThePoolIsRefusedOnlyWithTheTransactionsContext(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	check := func(exec func(Context, string) error) {
 		caught, missed := newRow(), newRow()
 		fails(t, client.Transact(t.Context(), func(ctx Context, _ *Transaction) error {
-			s.pools["orders"].exec(ctx, caught.insert())
-			return s.pools["orders"].exec(t.Context(), missed.insert())
+			exec(ctx, caught.insert())
+			return exec(t.Context(), missed.insert())
 		}), triumvir.ErrNotPrepared, "a pool is used")
 		caught.isNowhere(t)
 		missed.isIn(t, "orders")
-	})
+	}
+	for _, driver := range either([]string{"pgx", "postgres"}, []string{"mysql"}) {
+		pool := must(triumvir.Open(driver, dsn("orders")))
+		defer pool.Close()
+		check(func(ctx Context, text string) error { return errorOf(pool.ExecContext(ctx, text)) })
+	}
+	if !isMySQL {
+		config := must(pgxpool.ParseConfig(dsn("orders")))
+		config.PrepareConn = triumvirpgx.Guard
+		pool := must(pgxpool.NewWithConfig(t.Context(), config))
+		defer pool.Close()
+		check(func(ctx Context, text string) error { return errorOf(pool.Exec(ctx, text)) })
+	}
 }
 
-func atOrders(t *testing.T, db *sql.DB, block func(*sql.Tx) error) error {
-	return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error { return txn.At(ctx, "orders", db, block) })
-}
-
-func TestStatementsOfDatabaseSQL(t *testing.T) {
-	db, r, insert := auditors["orders"], newRow(), "insert into t values "+either("($1)", "(?)")
-	outside := must(db.Prepare(insert))
-	defer outside.Close()
-	fails(t, atOrders(t, db, func(tx *sql.Tx) error { return errorOf(tx.Stmt(outside).Exec(r)) }), triumvir.ErrNotPrepared, "Tx.Prepare")
-	ok(t, atOrders(t, db, func(tx *sql.Tx) error {
-		rows := must(tx.Query("select n from t"))
+func TestTheTypesOfColumns(t *testing.T) {
+	s := plainShop(t)
+	s.commits(func(ctx Context, _ *Transaction) error {
+		rows := must(s.orders.Registered.(*sql.DB).QueryContext(ctx, "select n from t"))
 		equal(t, must(rows.ColumnTypes())[0].DatabaseTypeName(), either("INT4", "INT"))
-		rows.Close()
-		inside := must(tx.Prepare(either("COPY t (n) FROM STDIN", insert)))
-		return errors.Join(errorOf(inside.Exec(r)), inside.Close())
-	}))
-	r.isIn(t, "orders")
+		return nil // The rows may stay open.
+	})
 }
 
 func TestATransactionThatWasLeftInThePoolIsNotPrepared(t *testing.T) {
-	db, r := must(sql.Open(either("postgres", "mysql"), dsn("orders"))), newRow()
+	pool, r := must(sql.Open(either("postgres", "mysql"), dsn("orders"))), newRow()
+	db := triumvir.Wrap(pool)
 	defer db.Close()
-	must(db.Exec("begin"))
-	must(db.Exec(r.insert()))
-	fails(t, atOrders(t, db, func(*sql.Tx) error { return nil }), triumvir.ErrNotPrepared, "open transaction")
+	own := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": db}}))
+	defer own.Close()
+	enter := func(options ...triumvir.BlockOption) error {
+		return own.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			return txn.In(ctx, "orders", func(Context) error { return nil }, options...)
+		})
+	}
+	must(pool.Exec("begin"))
+	must(pool.Exec(r.insert()))
+	fails(t, enter(), triumvir.ErrNotPrepared, "open transaction")
 	if isMySQL {
 		// The server refuses the level before it refuses XA START.
-		must(db.Exec("begin"))
-		fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			return txn.At(ctx, "orders", db, func(*sql.Tx) error { return nil }, triumvir.Isolation(sql.LevelSerializable))
-		}), triumvir.ErrNotPrepared, "open transaction")
+		must(pool.Exec("begin"))
+		fails(t, enter(triumvir.Isolation(sql.LevelSerializable)), triumvir.ErrNotPrepared, "open transaction")
 	}
 	r.isNowhere(t)
-}
-
-func atConn(t *testing.T, conn *pgx.Conn, block func(pgx.Tx) error) error {
-	return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-		return triumvirpgx.At(ctx, txn, "orders", conn, block)
-	})
-}
-
-func TestPgx(t *testing.T) {
-	onlyWithPostgres(t)
-	ctx, kept, lost := t.Context(), newRow(), newRow()
-	conn := must(pgx.Connect(ctx, dsn("orders")))
-	defer conn.Close(ctx)
-	for _, end := range []string{"rollback", "commit"} {
-		fails(t, atConn(t, conn, func(tx pgx.Tx) error {
-			tx.Conn().Exec(ctx, lost.insert()+";"+end)
-			return errorOf(tx.Conn().Exec(ctx, lost.insert()))
-		}), triumvir.ErrNotPrepared, "a rollback or a refused commit")
-	}
-	fails(t, atConn(t, conn, func(tx pgx.Tx) error {
-		return tx.SendBatch(ctx, &pgx.Batch{QueuedQueries: []*pgx.QueuedQuery{{SQL: "abort"}, {SQL: lost.insert()}}}).Close()
-	}), triumvir.ErrNotPrepared, "a rollback")
-
-	var objects pgx.LargeObjects
-	ok(t, atConn(t, conn, func(tx pgx.Tx) error {
-		fails(t, atConn(t, conn, nil), triumvir.ErrNotPrepared, "same connection")
-		objects = tx.LargeObjects()
-		must(objects.Create(ctx, 0))
-		pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return errorOf(tx.Exec(ctx, lost.insert()+", (null)")) })
-		return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-			return errorOf(tx.CopyFrom(ctx, pgx.Identifier{"t"}, []string{"n"}, pgx.CopyFromRows([][]any{{kept}})))
-		})
-	}))
-	fails(t, errorOf(objects.Create(ctx, 0)), pgx.ErrTxClosed, "")
-	must(conn.Begin(ctx))
-	fails(t, atConn(t, conn, nil), triumvir.ErrNotPrepared, "open transaction")
-	kept.isIn(t, "orders")
-	lost.isNowhere(t)
 }
 
 // A model's hook writes another row.
@@ -145,28 +103,16 @@ type model struct {
 func (model) TableName() string                { return "t" }
 func (m *model) AfterCreate(tx *gorm.DB) error { return tx.Exec(m.also.insert()).Error }
 
-func TestGORM(t *testing.T) {
-	pool := openSQL(dsn("orders"))
-	defer pool.Close()
-	db, kept, lost := openGORM(pool, gorm.Config{PrepareStmt: true}), &model{newRow(), newRow()}, &model{newRow(), newRow()}
-	at := func(db *gorm.DB, block func(*gorm.DB) error) error {
-		return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error { return triumvirgorm.At(ctx, txn, "orders", db, block) })
-	}
+func TestTheHooksOfGORMArePartOfTheirTransaction(t *testing.T) {
+	s := plainShop(t)
+	db := openGORM(s.orders.Registered.(*sql.DB), gorm.Config{PrepareStmt: true})
+	kept, lost := &model{newRow(), newRow()}, &model{newRow(), newRow()}
 	failing := func(tx *gorm.DB) error { return cmp.Or(tx.Create(lost).Error, errOutOfStock) }
-	fails(t, at(db, failing), errOutOfStock, "")
-	fails(t, at(db, func(tx *gorm.DB) error { tx.Begin().Create(lost).Commit(); return nil }), triumvir.ErrNotPrepared, "COMMIT")
-	fails(t, db.Transaction(func(tx *gorm.DB) error { return at(tx, failing) }), triumvir.ErrNotPrepared, "open transaction")
-	for range 2 { // The second time, the statement is in the cache.
-		fails(t, at(db, func(tx *gorm.DB) error {
-			tx.Session(&gorm.Session{PrepareStmt: true}).Create(lost)
-			return nil
-		}), triumvir.ErrNotPrepared, "PrepareStmt")
-		ok(t, db.Create(&model{newRow(), newRow()}).Error)
-	}
-	ok(t, at(db, func(tx *gorm.DB) error {
-		fails(t, tx.Transaction(failing), errOutOfStock, "")
-		return tx.Transaction(func(tx *gorm.DB) error { return tx.Create(kept).Error })
-	}))
+	s.refuses(errOutOfStock, "", func(ctx Context, _ *Transaction) error { return failing(db.WithContext(ctx)) })
+	s.commits(func(ctx Context, _ *Transaction) error {
+		fails(t, db.WithContext(ctx).Transaction(failing), errOutOfStock, "")
+		return db.WithContext(ctx).Transaction(func(tx *gorm.DB) error { return tx.Create(kept).Error })
+	})
 	kept.N.isIn(t, "orders")
 	kept.also.isIn(t, "orders")
 	lost.N.isNowhere(t)
@@ -208,19 +154,15 @@ func startPooler(t *testing.T, size string) (string, *pgx.Conn) {
 
 func TestBehindAPooler(t *testing.T) {
 	onlyWithPostgres(t)
-	pooler, conn := startPooler(t, "1")
-	each(t, func(t *testing.T, s *stack) {
-		s = s.another(t, pooler)
-		endsEarly(t, s, "a rollback", func(h handle) error { return h.exec("select 1; rollback") })
-		s.commits(t, nil)
+	pooler, _ := startPooler(t, "1")
+	eachDriver(t, func(t *testing.T, s *shop) {
+		s.orders.Close()
+		s.stock.Close()
+		s.orders, s.stock = s.library.Open(dsn("orders")+pooler, 1), s.library.Open(dsn("stock")+pooler, 1)
+		s.Client = must(triumvir.New(s.config()))
+		s.endsEarly("a rollback", "select 1; rollback")
+		s.commits(nil)
 	})
-	// The limit: it is named, and the work is not retried.
-	alone := newRow()
-	fails(t, atConn(t, conn, func(tx pgx.Tx) error {
-		must(tx.Conn().Exec(t.Context(), "rollback;"+alone.insert()))
-		return triumvir.ErrConflict
-	}), triumvir.ErrNotPrepared, "may have committed")
-	alone.isIn(t, "orders")
 }
 
 // The server is the judge of what ends a transaction.

@@ -23,28 +23,23 @@ func TestTheIdentityIsCheckedWithoutTheRightToTheServersIdentifier(t *testing.T)
 	}
 	for _, library := range libraries.All {
 		t.Run(library.Name, func(t *testing.T) {
-			var isUpgraded atomic.Bool
 			r := newRow()
-			writer := func(database string) func() error {
+			write := func(database string, needsTheRight bool) error {
 				orders, config := ordersWith(t, library, dsn(database)+" user=narrow")
 				own := throughGateway(t, config, func(p passage) (int, string) {
 					status, body := p.forward()
-					if !isUpgraded.Load() {
-						const older = `"query": "SELECT system_identifier::text FROM pg_control_system()"`
-						body = regexp.MustCompile(`"query": ?"[^"]*"`).ReplaceAllString(body, older)
+					if needsTheRight {
+						const denied = `"query": "SELECT system_identifier::text FROM pg_control_system()"`
+						body = regexp.MustCompile(`"query": ?"[^"]*"`).ReplaceAllString(body, denied)
 					}
 					return status, body
 				})
-				return func() error {
-					return own.Transact(t.Context(), func(ctx Context, _ *Transaction) error { return orders.Exec(ctx, r.insert()) })
-				}
+				return own.Transact(t.Context(), func(ctx Context, _ *Transaction) error { return orders.Exec(ctx, r.insert()) })
 			}
-			write := writer("orders")
-			fails(t, write(), triumvir.ErrNotPrepared, "orders: this user may not check")
-			isUpgraded.Store(true)
-			fails(t, writer("stock")(), triumvir.ErrNotPrepared, "another database")
+			fails(t, write("orders", true), triumvir.ErrNotPrepared, "orders: this user may not check")
+			fails(t, write("stock", false), triumvir.ErrNotPrepared, "another database")
 			r.isIn(t)
-			ok(t, write())
+			ok(t, write("orders", false))
 			r.isIn(t, "orders")
 		})
 	}
@@ -112,7 +107,7 @@ func TestOnlyALocalStepNeedsNoRightOnTheTableOfBranches(t *testing.T) {
 
 		// The steps and the transaction get the same connection.
 		orders, config := ordersWith(t, s.library, asNarrow(dsn("orders")))
-		earlier := throughGateway(t, config, func(p passage) (int, string) {
+		unchecked := throughGateway(t, config, func(p passage) (int, string) {
 			status, body := p.forward()
 			if p.call != "transactions" {
 				return status, body
@@ -120,7 +115,7 @@ func TestOnlyALocalStepNeedsNoRightOnTheTableOfBranches(t *testing.T) {
 			return status, strings.ReplaceAll(body, `"local"`, `"other"`)
 		})
 		current := must(triumvir.New(config))
-		for _, own := range []*triumvir.Client{earlier, current} {
+		for _, own := range []*triumvir.Client{unchecked, current} {
 			r := newRow()
 			ctx, order := workingWith(t, own, placing(orders, r))
 			equal(t, firstFailure(t, must(order.Start(ctx, "1", nil))), "")

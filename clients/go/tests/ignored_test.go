@@ -10,29 +10,16 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	gormmysql "gorm.io/driver/mysql"
+	gormpostgres "gorm.io/driver/postgres"
 	"gorm.io/gorm"
+	"gorm.io/gorm/logger"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/libraries"
 	"triumvir.dev/triumvir/triumvirgorm"
 	"triumvir.dev/triumvir/triumvirpgx"
 )
-
-func (s *shop) becomeStrict() {
-	config := s.config()
-	config.Strict = true
-	s.Close()
-	s.Client = must(triumvir.New(config))
-}
-
-// mayBeHandled expects that the transaction commits after the error of mistake.
-func (s *shop) mayBeHandled(pattern string, mistake func(Context, Handle) error) {
-	s.t.Helper()
-	s.commits(func(ctx Context, _ *Transaction) error {
-		fails(s.t, mistake(ctx, s.orders.Handle), nil, pattern)
-		return s.orders.Exec(ctx, "select 1")
-	})
-}
 
 // countsAsAStatement expects that the error of mistake fails the transaction, unless a savepoint takes it back.
 func (s *shop) countsAsAStatement(pattern string, mistake func(Context, Handle) error) {
@@ -56,8 +43,6 @@ func TestAnIgnoredRefusalOfTheOutbox(t *testing.T) {
 		publish := func(ctx Context, h Handle) error {
 			return outbox.Publish(ctx, triumvir.NotBefore(h.Execer, time.Time{}), "No Name", triumvir.Message{To: "orders", Data: 1})
 		}
-		s.mayBeHandled("name of a broker", publish)
-		s.becomeStrict()
 		s.countsAsAStatement("name of a broker", publish)
 		s.countsAsAStatement("key", func(ctx Context, h Handle) error { return outbox.Start(ctx, h.Execer, "order", "", nil) })
 
@@ -74,8 +59,6 @@ func TestAnIgnoredScanOfPgx(t *testing.T) {
 	onlyWithPostgres(t)
 	s := newShop(t, libraries.All[len(libraries.All)-1])
 	scan := func(ctx Context, h Handle) error { return h.Ask(ctx, "select null", new(string)) }
-	s.mayBeHandled("cannot scan NULL", scan)
-	s.becomeStrict()
 	s.countsAsAStatement("cannot scan NULL", scan)
 	s.refuses(triumvir.ErrNotPrepared, "cannot scan NULL", func(ctx Context, _ *Transaction) error {
 		var batch pgx.Batch
@@ -158,8 +141,7 @@ func TestIgnoredErrorsOfGORM(t *testing.T) {
 
 func TestAnIgnoredSignalOfALocalStep(t *testing.T) {
 	s := plainShop(t)
-	s.becomeStrict()
-	w, lost := world{s, limited(t), nil}, newRow()
+	w, lost := world{s, limited(t)}, newRow()
 	kind, saga := w.receiver()
 	send := local(func(ctx Context, a *Attempt) (any, error) {
 		if a.Failures() > 0 {
@@ -173,4 +155,9 @@ func TestAnIgnoredSignalOfALocalStep(t *testing.T) {
 	w.reaches(w.start(w.kind(send), "1"), "done")
 	equal(t, w.queued(saga, 1), []string{"1"})
 	lost.isNowhere(t)
+}
+
+func openGORM(db *sql.DB, config gorm.Config) *gorm.DB {
+	config.Logger = logger.Discard
+	return must(gorm.Open(either(gormpostgres.New(gormpostgres.Config{Conn: db}), gormmysql.New(gormmysql.Config{Conn: db})), &config))
 }

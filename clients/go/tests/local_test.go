@@ -69,7 +69,6 @@ func TestMistakesInLocalSteps(t *testing.T) {
 		"has failed":      s.ignoring("select nonsense"),
 		"work at stock":   func(ctx Context, _ *Transaction) error { s.stock.Write(ctx, r.n()); return nil },
 		"a part .* keys":  func(ctx Context, txn *Transaction) error { putKey(ctx, txn); return nil },
-		"block .* orders": func(ctx Context, txn *Transaction) error { return stacks[0].write(ctx, txn, "orders", r, nil) },
 		"start of a saga": func(ctx Context, _ *Transaction) error { s.Saga("never").Start(ctx, "1", nil); return nil },
 		"use an Outbox": func(_ Context, txn *Transaction) error {
 			return txn.Add("events", triumvir.Publish(triumvir.Message{To: "orders", Data: 1}))
@@ -264,7 +263,7 @@ func TestTheClusterHandsOutTheStatementsForMarkers(t *testing.T) {
 }
 
 func TestAKeyThatIsNotPlainReachesNoStatement(t *testing.T) {
-	w := world{plainShop(t), limited(t), nil}
+	w := inCluster(t)
 	w.Client = throughGateway(t, w.config(), func(p passage) (int, string) {
 		status, body := p.forward()
 		return status, strings.ReplaceAll(body, `"key":"`, `"key":"it's`)

@@ -55,9 +55,6 @@ func TestMain(m *testing.M) {
 	defer func() { must(0, cluster.Close()) }()
 	client = must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas}))
 	slog.SetDefault(slog.New(slog.DiscardHandler))
-	for _, s := range stacks {
-		s.connect("")
-	}
 	if canCarry() {
 		awaitOffers()
 	}

@@ -12,16 +12,16 @@ import (
 )
 
 func TestOnce(t *testing.T) {
-	each(t, func(t *testing.T, s *stack) {
+	eachShop(t, func(t *testing.T, s *shop) {
 		settle(t)
 		execute("stock", "drop table if exists triumvir_received")
 		r, again, once := newRow(), newRow(), triumvir.Once("packer", "it's \xff"+strings.Repeat("a", 300))
 		var deliveries sync.WaitGroup
 		var handled atomic.Int32
-		for _, consumer := range []*stack{s, s.another(t, "")} {
+		for _, consumer := range []*shop{s, newShop(t, s.library)} {
 			deliveries.Go(func() {
-				client.Transact(t.Context(), consumer.order(again, outOfStock, once))
-				if err := client.Transact(t.Context(), consumer.order(r, nil, once)); err == nil {
+				consumer.Transact(t.Context(), consumer.orderWith(again, outOfStock, once))
+				if err := consumer.Transact(t.Context(), consumer.orderWith(r, nil, once)); err == nil {
 					handled.Add(1)
 				} else {
 					fails(t, err, triumvir.ErrAlreadyDone, "packer")
@@ -30,9 +30,9 @@ func TestOnce(t *testing.T) {
 		}
 		deliveries.Wait()
 		equal(t, handled.Load(), 1)
-		fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			s.write(ctx, txn, "stock", again, nil, once)
-			return s.write(ctx, txn, "orders", again, nil)
+		fails(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+			s.orderWith(again, nil, once)(ctx, txn)
+			return s.orders.Write(ctx, again.n())
 		}), triumvir.ErrAlreadyDone, "")
 		r.isEverywhere(t)
 		again.isNowhere(t)
@@ -42,29 +42,36 @@ func TestOnce(t *testing.T) {
 }
 
 func TestOnceAbortsAConsumerThatStaysPrepared(t *testing.T) {
-	s, slow, next := stacks[0], newRow(), newRow()
+	s, rival, slow, next := plainShop(t), plainShop(t), newRow(), newRow()
 	once := triumvir.Once("packer", fmt.Sprint(slow))
-	fails(t, client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-		if err := s.order(slow, nil, once)(ctx, txn); err != nil {
-			return err
+	overtake := sync.OnceValue(func() error { return rival.Transact(t.Context(), rival.orderWith(next, nil, once)) })
+	late := throughGateway(t, s.config(), func(p passage) (int, string) {
+		if p.call == "commit" {
+			overtake()
 		}
-		ok(t, client.Transact(t.Context(), s.order(next, nil, once)))
-		return nil
-	}), triumvir.ErrAlreadyDone, "")
+		return p.forward()
+	})
+	// The work of a retry is not prompt, so the cluster does not abort it by itself.
+	var first string
+	ok(t, client.Transact(t.Context(), func(_ Context, txn *Transaction) error { first = txn.ID(); return nil }))
+	fails(t, late.Begin(t.Context(), first, s.orderWith(slow, nil, once)), triumvir.ErrConflict, "")
+	ok(t, overtake())
+	fails(t, late.Transact(t.Context(), s.orderWith(slow, nil, once)), triumvir.ErrAlreadyDone, "")
 	slow.isNowhere(t)
 	next.isEverywhere(t)
 }
 
 func TestMistakesWithOnce(t *testing.T) {
+	s := plainShop(t)
 	place := func(options ...triumvir.BlockOption) error {
-		return client.Transact(t.Context(), stacks[0].order(newRow(), nil, options...))
+		return s.Transact(t.Context(), s.orderWith(newRow(), nil, options...))
 	}
 	fails(t, place(triumvir.Once("packer", "")), triumvir.ErrNotPrepared, "message's id")
 	fails(t, place(triumvir.Once("packer", "1"), triumvir.Savepoint()), triumvir.ErrNotPrepared, "commit twice")
 
 	// The error about another message must not get this one acknowledged.
-	err := client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-		stacks[0].write(ctx, txn, "stock", newRow(), func(handle) error { return triumvir.ErrAlreadyDone }, triumvir.Once("packer", "other"))
+	err := s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
+		txn.In(ctx, "stock", func(Context) error { return triumvir.ErrAlreadyDone }, triumvir.Once("packer", "other"))
 		return nil
 	})
 	equal(t, errors.Is(err, triumvir.ErrNotPrepared) && !errors.Is(err, triumvir.ErrAlreadyDone), true)

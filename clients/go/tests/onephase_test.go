@@ -199,7 +199,6 @@ func TestOnePhaseLeavesToTheCluster(t *testing.T) {
 				return txn.Add("keys", triumvir.Operations(triumvir.Operation{"put": {"key": newKind(), "value": "1"}}))
 			},
 			"a start":          func(ctx Context, _ *Transaction) error { return errorOf(s.Saga(newKind()).Start(ctx, "1", nil)) },
-			"another pool":     func(ctx Context, txn *Transaction) error { return stacks[0].write(ctx, txn, "stock", newRow(), nil) },
 			"a second writer":  inStock(newRow().insert()),
 			"a row lock":       inStock(locked.query() + " for update"),
 			"an unseen writer": inStock(either("with new as ("+newRow().insert()+") select 1", "select 1")),
@@ -283,18 +282,11 @@ func TestOnePhaseRetriesAnIdFromAWrongClock(t *testing.T) {
 			return fmt.Sprintf(`"id":"%08x-%04x`, millis>>16, millis&0xffff)
 		})
 	})
-	for name, then := range map[string]triumvir.Work{
-		"at the commit": putKey,
-		"at a block":    func(ctx Context, txn *Transaction) error { return stacks[0].write(ctx, txn, "stock", newRow(), nil) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			s, r := plainShop(t), newRow()
-			log := s.inOnePhase([]string{behind})
-			s.commitsInTheCluster(s.placing(r, then))
-			contains(t, strings.Join(log.all(), ""), "retrying the work.*differs from that of the cluster")
-			r.isIn(t, "orders")
-		})
-	}
+	s, r := plainShop(t), newRow()
+	log := s.inOnePhase([]string{behind})
+	s.commitsInTheCluster(s.placing(r, putKey))
+	contains(t, strings.Join(log.all(), ""), "retrying the work.*differs from that of the cluster")
+	r.isIn(t, "orders")
 }
 
 func TestOnePhaseWithoutAWriter(t *testing.T) {
@@ -623,12 +615,9 @@ func TestOnePhaseWithOnceAndTheOutbox(t *testing.T) {
 	})
 }
 
-func TestOnePhaseHasNoEffectInFakesAndOuterTransactions(t *testing.T) {
+func TestOnePhaseHasNoEffectInOuterTransactions(t *testing.T) {
 	newCommitTable(t)
-	before, s, fake := countCommits(), plainShop(t), triumvirtest.NewFake(t)
-	s.inOnePhase(nil, func(config *triumvir.Config) { config.Transport = fake })
-	id := s.idAfter(s.placing(newRow(), nil))
-	equal(t, fake.Committed()[0].ID, id)
+	before := countCommits()
 	for name, open := range libraries.Outer {
 		t.Run(name, func(t *testing.T) {
 			s, r := &shop{t: t, orders: open(dsn("orders"))}, newRow()

@@ -16,10 +16,47 @@ import (
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/generated/ent"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 	"triumvir.dev/triumvir/triumvirtest"
 )
 
 var outbox = triumvir.Outbox{MySQL: isMySQL}
+
+// A Row is one of the outbox.
+type Row struct{ At, Part string }
+
+const (
+	hostile     = "'); drop table t; -- \\' \" ? $1 :x @y %s <é> 😀 \x00"
+	hostileJSON = `"'); drop table t; -- \\' \" ? $1 :x @y %s <é> 😀 \u0000"`
+)
+
+// writeThree writes threeRows.
+func writeThree(ctx Context, tx triumvir.Execer) error {
+	return cmp.Or(
+		outbox.Publish(ctx, tx, "events",
+			triumvir.Message{To: "orders", Key: "4'2", Data: hostile, Headers: map[string]string{"kind": "?"}},
+			triumvir.Message{To: "raw", Data: []byte{0, 255}}),
+		outbox.Start(ctx, tx, "order", "a/'b", []any{uint64(math.MaxUint64), hostile}),
+		outbox.Signal(ctx, tx, "order", "a/'b", "paid", nil))
+}
+
+var threeRows = []Row{
+	{At: "events", Part: `{"publish":[{"data":` + hostileJSON + `,"headers":{"kind":"?"},"key":"4'2","to":"orders"},{"base64":"AP8=","to":"raw"}]}`},
+	{At: "saga.order", Part: `{"start":{"input":[18446744073709551615,` + hostileJSON + `],"key":"a/'b"}}`},
+	{At: "saga.order", Part: `{"signal":{"key":"a/'b","name":"paid","value":null}}`},
+}
+
+// isPaid expects the saga of threeRows.
+func isPaid(t *testing.T, order *triumvir.Saga) {
+	t.Helper()
+	end := reaches(t, order.Handle("a/'b"), "done")
+	var number uint64
+	var text string
+	ok(t, json.Unmarshal(end.Input, &[]any{&number, &text}))
+	equal(t, []any{number, text, string(end.Results["paid"])}, []any{uint64(math.MaxUint64), hostile, "null"})
+}
+
+var payment = triumvir.Plan{Steps: steps(triumvir.Wait{Name: "paid"})}
 
 func newOutbox(database string) {
 	execute(database, "drop table if exists triumvir_outbox", "create table triumvir_outbox "+either(
@@ -86,17 +123,6 @@ func TestTheOutboxWithEnt(t *testing.T) {
 	})
 }
 
-func TestTheOutboxInABlockOfAt(t *testing.T) {
-	newOutbox("orders")
-	each(t, func(t *testing.T, s *stack) {
-		followsItsTransaction(t, func(body func(Context, triumvir.Execer) error) error {
-			return client.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-				return s.pools["orders"].at(ctx, txn, "orders", func(h handle) error { return body(ctx, h.execer) })
-			})
-		})
-	})
-}
-
 func TestTheOutboxRefusesWhatIsNeverDelivered(t *testing.T) {
 	newOutbox("orders")
 	ctx, db := t.Context(), auditors["orders"]
@@ -127,20 +153,6 @@ func TestTheOutboxRefusesWhatIsNeverDelivered(t *testing.T) {
 	equal(t, takeRows(t), nil)
 	ok(t, cmp.Or(publish(strings.Repeat("a", room)), outbox.Publish(ctx, db, "events", slices.Repeat([]triumvir.Message{one}, 1000)...)))
 	equal(t, len(takeRows(t)[0].Part), 2<<20)
-}
-
-func TestTheFakeRelaysCommittedRows(t *testing.T) {
-	newOutbox("orders")
-	ctx, s, fake := t.Context(), plainShop(t), triumvirtest.NewFake(t)
-	for _, end := range []error{errOutOfStock, nil} {
-		equal(t, s.orders.Inner(ctx, func(h Handle) error { return cmp.Or(writeThree(ctx, h.Execer), end) }), end)
-	}
-	ok(t, cmp.Or(fake.Relay(ctx, auditors["orders"]), fake.Run(ctx, fake.Client.Saga("order"), payment)))
-	equal(t, fake.Relayed(), threeRows)
-	isPaid(t, fake.Client.Saga("order"))
-	ok(t, outbox.Start(ctx, s.orders.Execer, "order", "a/'b", "another"))
-	fails(t, fake.Relay(ctx, auditors["orders"]), nil, "cannot be delivered.*another input")
-	equal(t, len(takeRows(t)), 1)
 }
 
 func newOutboxWithTimes(database string) {
@@ -199,14 +211,25 @@ func TestARowKeepsItsTimeInAnyTimeZone(t *testing.T) {
 	}
 }
 
-func TestTheFakeRelaysNoRowBeforeItsTime(t *testing.T) {
-	newOutboxWithTimes("orders")
-	ctx, db, fake := t.Context(), auditors["orders"], triumvirtest.NewFake(t)
-	ok(t, outbox.Start(ctx, triumvir.NotBefore(db, fake.Now().Add(time.Hour)), "order", "later", nil))
-	ok(t, outbox.Start(ctx, db, "order", "now", nil))
-	for i, by := range []time.Duration{time.Hour - time.Millisecond, time.Millisecond} {
-		fake.Advance(by)
-		ok(t, fake.Relay(ctx, db))
-		equal(t, len(fake.Relayed()), i+1)
-	}
+func TestTheServerRelaysCommittedRowsAtTheirTime(t *testing.T) {
+	onlyWithPostgres(t) // In MySQL, the tests' user cannot create a database.
+	execute("orders", "drop database if exists relayed with (force)", "create database relayed")
+	ctx, db := limited(t), libraries.All[0].Open(dsn("relayed"), 1)
+	t.Cleanup(db.Close)
+	ok(t, db.Exec(ctx, run(t, "triumvir", "outbox", "table", "postgres")))
+	ok(t, db.Exec(ctx, "alter table triumvir_outbox add column if not exists not_before timestamptz"))
+	server := triumvirtest.NewServer(t, triumvirtest.Outbox("relayed", "saga.order"),
+		triumvirtest.Participant("relayed", os.ExpandEnv("postgres://$PGUSER@$PGHOST:$PGPORT/relayed")))
+	order := server.Client(nil).Saga("order")
+	server.Work(order, payment)
+	hasStarted := func(key string) bool { return errorOf(order.Handle(key).Describe(ctx)) == nil }
+
+	ok(t, outbox.Start(ctx, triumvir.NotBefore(db.Execer, time.Now().Add(time.Hour)), "order", "later", nil))
+	fails(t, db.Inner(ctx, func(h Handle) error {
+		return cmp.Or(outbox.Start(ctx, h.Execer, "order", "rolled back", nil), errOutOfStock)
+	}), errOutOfStock, "")
+	ok(t, db.Inner(ctx, func(h Handle) error { return writeThree(ctx, h.Execer) }))
+	until(t, "the saga has started", func() bool { return hasStarted("a/'b") })
+	isPaid(t, order)
+	equal(t, []bool{hasStarted("later"), hasStarted("rolled back")}, []bool{false, false})
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"triumvir.dev/triumvir"
 	"triumvir.dev/triumvir/tests/internal/libraries"
@@ -68,16 +67,8 @@ func TestTransactionsInAnOuterOne(t *testing.T) {
 		ok(t, s.Transact(ctx, func(_ Context, txn *Transaction) error {
 			return cmp.Or(txn.Add("orders", triumvir.Prepared()), s.Join(ctx, txn.ID(), s.ignoring(joined.insert())))
 		}))
-		if db, isSQL := s.orders.Registered.(*sql.DB); isSQL {
-			ok(t, s.Transact(ctx, func(ctx Context, txn *Transaction) error {
-				return txn.At(ctx, "passed", db, func(tx *sql.Tx) error { return errorOf(tx.Exec((-own).insert())) })
-			}))
-			s.sees(true, -own)
-		}
-		for _, other := range []triumvir.Config{{Replicas: cluster.Replicas}, {Transport: triumvirtest.NewFake(t)}} {
-			other.Databases = map[string]any{"orders": s.orders.Registered}
-			fails(t, must(triumvir.New(other)).Transact(ctx, s.ignoring(lost.insert())), triumvir.ErrNotPrepared, "NewServer")
-		}
+		other := must(triumvir.New(triumvir.Config{Replicas: cluster.Replicas, Databases: map[string]any{"orders": s.orders.Registered}}))
+		fails(t, other.Transact(ctx, s.ignoring(lost.insert())), triumvir.ErrNotPrepared, "NewServer")
 		s.sees(true, own, kept, joined)
 		s.sees(false, lost)
 	})
@@ -146,26 +137,18 @@ func TestAStepThatOutlastsTheOuterTransactionCommitsNothing(t *testing.T) {
 	ok(t, conn.Ping(ctx))
 }
 
-func TestPassedPoolsAndIsolationInAnOuterTransaction(t *testing.T) {
+func TestIsolationInAnOuterTransaction(t *testing.T) {
 	inOuter(t, func(t *testing.T, s *shop, _ *triumvirtest.Server) {
 		const isolate = "set transaction isolation level serializable"
-		ctx, isolated, passed := limited(t), newRow(), newRow()
+		ctx, isolated, inBlock := limited(t), newRow(), newRow()
 		ok(t, s.Transact(ctx, s.ignoring(isolate, isolated.insert())))
 		ok(t, s.orders.Inner(ctx, func(h Handle) error { return h.Exec(ctx, isolate) }))
 		ok(t, s.Transact(ctx, func(ctx Context, txn *Transaction) error {
-			if _, isSQL := s.orders.Registered.(*sql.DB); isSQL {
-				return txn.At(ctx, "orders", auditors["orders"], func(tx *sql.Tx) error {
-					return cmp.Or(errorOf(tx.Exec(isolate)), errorOf(tx.Exec(passed.insert())))
-				})
-			}
-			pool := must(pgxpool.New(ctx, dsn("orders")))
-			defer pool.Close()
-			return triumvirpgx.At(ctx, txn, "orders", pool, func(tx pgx.Tx) error {
-				tx.LargeObjects()
-				return cmp.Or(errorOf(tx.Exec(ctx, isolate)), errorOf(tx.Exec(ctx, passed.insert())))
+			return txn.In(ctx, "orders", func(ctx Context) error {
+				return cmp.Or(s.orders.Exec(ctx, isolate), s.orders.Write(ctx, inBlock.n()))
 			}, triumvir.Isolation(sql.LevelSerializable))
 		}))
-		s.sees(true, isolated, passed)
+		s.sees(true, isolated, inBlock)
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,56 +11,37 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/internal/tuning"
-	"triumvir.dev/triumvir/triumvirtest"
 )
 
-func inBothWorlds(t *testing.T, test func(*testing.T, world)) {
-	t.Run("cluster", func(t *testing.T) { test(t, world{plainShop(t), limited(t), nil}) })
-	t.Run("fake", func(t *testing.T) {
-		s, fake := plainShop(t), triumvirtest.NewFake(t)
-		s.Client = must(triumvir.New(triumvir.Config{Transport: fake, Databases: s.config().Databases}))
-		test(t, world{s, limited(t), fake})
-	})
-}
-
-// inBothWorldsOnce is for tests that do not depend on the database.
-func inBothWorldsOnce(t *testing.T, test func(*testing.T, world)) {
-	onlyWithPostgres(t)
-	t.Parallel()
-	inBothWorlds(t, test)
-}
-
 func TestALoopIsUndoneInReverse(t *testing.T) {
-	inBothWorlds(t, func(t *testing.T, w world) {
-		var done, undone diary
-		rows := []row{newRow(), newRow(), newRow()}
-		take := local(func(ctx Context, a *Attempt) (any, error) {
-			done.note(a.Visit(), a.Visit(), a.Key())
-			next := map[bool]string{true: "place", false: "refuse"}[a.Visit() < 3]
-			return a.Visit(), cmp.Or(w.orders.Write(ctx, rows[a.Visit()-1].n()), a.End(), a.GoTo(next))
-		})
-		take.Undo = func(ctx Context, a *Attempt) error {
-			undone.note(a.Visit(), earlier[int](a, "place"), a.StepKey())
-			return w.orders.Exec(ctx, "delete from t where n = "+rows[a.Visit()-1].text())
-		}
-		skipped := call("skipped")
-		skipped.Undo = func(Context, *Attempt) error { undone.note("skipped"); return nil }
-		order := w.kind(take, skipped, triumvir.Step{Name: "refuse", Do: returning(nil, triumvir.Refuse("no"))})
-		end := w.reaches(w.start(order, "1"), "undone")
-		visits := done.all()
-		slices.Reverse(visits)
-		equal(t, undone.all(), visits)
-		equal(t, len(visits) == 3 && visits[0][4:] != visits[1][4:], true)
-		var path []string
-		for _, event := range end.Timeline {
-			path = append(path, fmt.Sprint(event.Kind, event.Visit))
-		}
-		equal(t, strings.Join(path, " "), "done1 done2 done3 refused1 undone3 undone2 undone1")
-		for _, r := range rows {
-			r.isNowhere(t)
-		}
+	w := inCluster(t)
+	var done, undone diary
+	rows := []row{newRow(), newRow(), newRow()}
+	take := local(func(ctx Context, a *Attempt) (any, error) {
+		done.note(a.Visit(), a.Visit(), a.Key())
+		next := map[bool]string{true: "place", false: "refuse"}[a.Visit() < 3]
+		return a.Visit(), cmp.Or(w.orders.Write(ctx, rows[a.Visit()-1].n()), a.End(), a.GoTo(next))
 	})
+	take.Undo = func(ctx Context, a *Attempt) error {
+		undone.note(a.Visit(), earlier[int](a, "place"), a.StepKey())
+		return w.orders.Exec(ctx, "delete from t where n = "+rows[a.Visit()-1].text())
+	}
+	skipped := call("skipped")
+	skipped.Undo = func(Context, *Attempt) error { undone.note("skipped"); return nil }
+	order := w.kind(take, skipped, triumvir.Step{Name: "refuse", Do: returning(nil, triumvir.Refuse("no"))})
+	end := w.reaches(w.start(order, "1"), "undone")
+	visits := done.all()
+	slices.Reverse(visits)
+	equal(t, undone.all(), visits)
+	equal(t, len(visits) == 3 && visits[0][4:] != visits[1][4:], true)
+	var path []string
+	for _, event := range end.Timeline {
+		path = append(path, fmt.Sprint(event.Kind, event.Visit))
+	}
+	equal(t, strings.Join(path, " "), "done1 done2 done3 refused1 undone3 undone2 undone1")
+	for _, r := range rows {
+		r.isNowhere(t)
+	}
 }
 
 // The first attempt has committed, and its report is lost. The second one does not know that, and chooses otherwise.
@@ -90,7 +70,7 @@ func TestTheChoiceOfALocalStepComesFromItsMarker(t *testing.T) {
 }
 
 func TestSignalsQueue(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		var taken diary
 		cart := w.kind(
 			triumvir.Wait{Name: "open"},
@@ -132,7 +112,7 @@ func TestSignalsQueue(t *testing.T) {
 }
 
 func TestMistakesOfAStep(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		r, parcel := newRow(), w.Saga(newKind())
 		many := func(count int, input string) func(*Attempt) {
 			return func(a *Attempt) {
@@ -174,43 +154,10 @@ func TestMistakesOfAStep(t *testing.T) {
 	})
 }
 
-// belowLevelNine hides the fields that such a replica lacks.
-var belowLevelNine = strings.NewReplacer(`"visit":`, `"other":`, `"feature_level":`, `"another":`).Replace
-
-func TestPathsNeedFeatureLevelNine(t *testing.T) {
-	onlyWithPostgres(t)
-	t.Parallel()
-	older := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
-		if regexp.MustCompile(`"(goto|after_millis|children|later|progress|at_once)":`).Match(p.body) {
-			equal(t, strings.Contains(string(p.body), "at_once"), true)
-			return 400, `{"retry": "no", "title": "Malformed", "detail": "unknown field"}`
-		}
-		p.RequestURI = strings.Replace(p.RequestURI, "/schedules/", "/unknown/", 1)
-		status, body := p.forward()
-		return status, belowLevelNine(body)
-	})
-	uses := map[string]func(*Attempt) error{
-		"GoTo":       func(a *Attempt) error { return a.GoTo("a") },
-		"WakeAfter":  func(a *Attempt) error { return a.WakeAfter(0) },
-		"StartChild": func(a *Attempt) error { return a.StartChild(older.Saga("never"), "1", nil) },
-		"Later":      func(*Attempt) error { return triumvir.Later(0) },
-		"Heartbeat":  func(a *Attempt) error { return a.Heartbeat(t.Context(), 1) },
-	}
-	ctx, order := workingWith(t, older, triumvir.Call{Name: "a", Retry: triumvir.Retry{Attempts: 1}, Do: func(_ Context, a *Attempt) (any, error) {
-		return nil, uses[a.SagaKey()](a)
-	}})
-	for name := range uses {
-		contains(t, reaches(t, must(order.Start(ctx, name, nil)), "stuck").Failed[0].Error, name+" needs a cluster at feature level 9")
-	}
-	fails(t, errorOf(order.Schedules(ctx)), triumvir.ErrRefused, "feature level 9")
-	err := order.Work(ctx, triumvir.Plan{AtOnce: 1, Steps: steps(call("a"))})
-	fails(t, err, triumvir.ErrRefused, "feature level 9")
-}
-
 func TestAStepDoesNotCommitWhileItsSignalIsInDoubt(t *testing.T) {
 	onlyWithPostgres(t)
 	t.Parallel()
-	w := world{plainShop(t), limited(t), nil}
+	w := inCluster(t)
 	kind := newKind()
 	var failures, sent atomic.Int32
 	behind := throughGateway(t, triumvir.Config{Patience: 2 * time.Second}, func(p passage) (int, string) {
@@ -233,7 +180,6 @@ func TestAStepDoesNotCommitWhileItsSignalIsInDoubt(t *testing.T) {
 	equal(t, w.queued(receiver, 1), []string{"2"})
 }
 
-// The fake ignores limits.
 func TestLimitsHoldOverAllWorkers(t *testing.T) {
 	onlyWithPostgres(t)
 	t.Parallel()
@@ -264,7 +210,7 @@ func TestLimitsHoldOverAllWorkers(t *testing.T) {
 }
 
 func TestASlowCancelSparesTheSuccessor(t *testing.T) {
-	w := world{plainShop(t), limited(t), nil}
+	w := inCluster(t)
 	cart, _ := w.receiver()
 	saga := cart.Handle("1")
 	for n := 1; n <= 2; n++ {
@@ -272,15 +218,164 @@ func TestASlowCancelSparesTheSuccessor(t *testing.T) {
 		w.reaches(saga, "waiting")
 	}
 	var cancels atomic.Int32
+	hasSuccessor := func() bool { return string(must(saga.Describe(w.ctx)).Input) == "2" }
+	// The first answer never comes, and the second request arrives when the successor has started.
 	slow := func(p passage) (int, string) {
-		cancels.Add(1)
-		defer time.Sleep(2 * tuning.Hedge)
+		if cancels.Add(1) == 1 {
+			p.forward()
+			<-w.ctx.Done()
+			return 0, ""
+		}
+		until(t, "the successor has started", hasSuccessor)
 		return p.forward()
 	}
 	own := must(triumvir.New(triumvir.Config{Replicas: []string{gateway(t, slow), gateway(t, slow)}}))
 	kind, _, _ := strings.Cut(must(saga.Describe(w.ctx)).Name, "/")
 	must(own.Saga(kind).Handle("1").Cancel(w.ctx))
-	equal(t, cancels.Load(), 1)
-	until(t, "the successor has started", func() bool { return string(must(saga.Describe(w.ctx)).Input) == "2" })
+	equal(t, cancels.Load() > 1 && hasSuccessor(), true)
 	w.reaches(saga, "waiting")
+}
+
+func TestAResultReplacesTheEarlierOne(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		loop := triumvir.Call{Name: "again", Do: func(_ Context, a *Attempt) (_ any, err error) {
+			if a.Visit() < 70 {
+				err = a.GoTo("again")
+			}
+			return strings.Repeat("a", 16_000), err
+		}}
+		saga := w.start(w.kind(loop), "1")
+		stuck := w.reaches(saga, "stuck")
+		contains(t, stuck.Stuck, "1 MiB")
+		equal(t, stuck.Visit, 68)
+		must(saga.Cancel(w.ctx))
+		w.reaches(saga, "undone")
+		loop.Pivot = true
+		equal(t, w.reaches(w.start(w.kind(loop), "1"), "done").Timeline[0].Visit, 70)
+	})
+}
+
+func TestAnOpenSagaTakesTheSignalsThatALaterPlanAdds(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		cart := w.Client.Saga(newKind())
+		deploy := func(version int, signal string) (stop func()) {
+			return work(t, cart, triumvir.Plan{Version: version, Steps: steps(
+				triumvir.WaitAny{Name: "change", Signals: []string{signal}},
+				choosing("update", func(a *Attempt) error { return a.GoTo("change") }),
+			)})
+		}
+		stop, saga := deploy(1, "add"), w.start(cart, "1")
+		w.reaches(saga, "waiting")
+		fails(t, errorOf(saga.Signal(w.ctx, "remove", nil)), triumvir.ErrRefused, "")
+		stop()
+		deploy(2, "remove")
+		w.reaches(w.start(cart, "2"), "waiting")
+		for _, name := range []string{"remove", "add"} {
+			must(saga.Signal(w.ctx, name, nil))
+			until(t, "it has taken "+name, func() bool {
+				return strings.Contains(string(must(saga.Describe(w.ctx)).Results["change"]), name)
+			})
+		}
+	})
+}
+
+func TestTimers(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		const delay = 100 * time.Millisecond
+		order := w.kind(
+			triumvir.Step{Name: "set", Do: func(_ Context, a *Attempt) (any, error) {
+				return a.Now(), cmp.Or(a.WakeAfter(time.Hour), a.WakeAt(a.Now().Add(delay)))
+			}},
+			triumvir.Wait{Name: "answer", Otherwise: "none"},
+			choosing("sleep", func(a *Attempt) error {
+				equal(t, a.Now().Sub(earlier[time.Time](a, "set")) >= delay, true)
+				return a.WakeAfter(map[string]time.Duration{"short": delay, "long": 1000 * time.Hour}[a.SagaKey()])
+			}),
+			choosing("end", func(a *Attempt) error {
+				equal(t, a.Now().Sub(earlier[time.Time](a, "set")) >= 2*delay, true)
+				return a.End()
+			}),
+			call("skipped"))
+		long := w.start(order, "long")
+		end := w.reaches(w.start(order, "short"), "done")
+		equal(t, []string{string(end.Results["answer"]), string(end.Results["skipped"])}, []string{`"none"`, ""})
+		until(t, "it sleeps", func() bool { return w.reaches(long, "waiting").Step == "end" })
+		must(long.Cancel(w.ctx))
+		w.reaches(long, "undone")
+	})
+}
+
+func TestChildren(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		var undone diary
+		parcel := w.kind(triumvir.Call{
+			Name: "label",
+			Do: func(_ Context, a *Attempt) (any, error) {
+				var item string
+				must(0, a.Input(&item))
+				contains(t, a.Parent(), "^order-")
+				return item, map[string]error{"refused": triumvir.Refuse("too heavy"), "slow": triumvir.Later(1000 * time.Hour)}[item]
+			},
+			Undo: func(_ Context, a *Attempt) error { undone.note(a.SagaKey()); return nil },
+		})
+		start := func(key string, join triumvir.Join, items ...string) *triumvir.SagaHandle {
+			split := choosing("split", func(a *Attempt) (err error) {
+				for _, item := range items {
+					err = cmp.Or(err, a.StartChild(parcel, key+" "+item, item))
+				}
+				return err
+			})
+			split.Undo = func(Context, *Attempt) error { undone.note(key); return nil }
+			join.Name = "labels"
+			return w.start(w.kind(split, join, triumvir.Wait{Name: "paid"}), key)
+		}
+		joined := func(saga *triumvir.SagaHandle) (now triumvir.SagaDescription) {
+			until(t, "it has joined", func() bool { now = w.reaches(saga, "waiting"); return now.Step == "paid" })
+			return now
+		}
+
+		saga := start("cancelled", triumvir.Join{}, "book")
+		now, child := joined(saga), must(parcel.Handle("cancelled book").Describe(w.ctx))
+		equal(t, now.Children, []triumvir.Child{{Name: child.Name, Step: "split", Visit: 1, State: "finished"}})
+		equal(t, []any{child.State, child.Finished, child.Parent}, []any{"waiting", true, now.Name})
+		fails(t, errorOf(parcel.Handle("cancelled book").Cancel(w.ctx)), triumvir.ErrRefused, "")
+		must(saga.Cancel(w.ctx))
+		equal(t, w.reaches(saga, "undone").Children[0].State, "undone")
+		equal(t, undone.all(), []string{"cancelled book", "cancelled"})
+
+		w.reaches(start("refused", triumvir.Join{}, "book", "refused"), "undone")
+		equal(t, must(parcel.Handle("refused book").Describe(w.ctx)).State, "undone")
+
+		saga = start("lenient", triumvir.Join{Otherwise: false}, "book", "refused", "lamp")
+		equal(t, compact(joined(saga).Results["labels"]), `["book",false,"lamp"]`)
+		must(saga.Signal(w.ctx, "paid", nil))
+		w.reaches(parcel.Handle("lenient lamp"), "done")
+
+		saga = start("late", triumvir.Join{Within: 100 * time.Millisecond, Otherwise: json.RawMessage("null")}, "slow")
+		equal(t, compact(joined(saga).Results["labels"]), `[null]`)
+		equal(t, must(parcel.Handle("late slow").Describe(w.ctx)).State, "undone")
+
+		contains(t, w.reaches(start("lenient", triumvir.Join{}, "book"), "stuck").Stuck, "lenient book")
+	})
+}
+
+func TestARunningChildHasPassedItsPivot(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
+		firm := call("firm")
+		firm.Pivot = true
+		child := w.kind(firm, triumvir.Wait{Name: "end"})
+		parent := w.kind(choosing("split", func(a *Attempt) error { return a.StartChild(child, a.SagaKey(), nil) }),
+			triumvir.Wait{Name: "gate"}, triumvir.Join{Name: "all", Within: time.Millisecond, Otherwise: "none"})
+		late, undone := w.start(parent, "late"), w.start(parent, "undone")
+		for _, saga := range []*triumvir.SagaHandle{late, undone, child.Handle("late"), child.Handle("undone")} {
+			w.reaches(saga, "waiting")
+		}
+		must(undone.Cancel(w.ctx))
+		contains(t, w.reaches(undone, "stuck").Stuck, "/undone cannot be undone: it has passed its pivot$")
+		must(late.Signal(w.ctx, "gate", nil))
+		contains(t, w.reaches(late, "stuck").Stuck, "/late is late, and cannot be undone")
+		must(child.Handle("late").Signal(w.ctx, "end", 7))
+		equal(t, must(late.Wait(w.ctx)), "done")
+		equal(t, compact(must(late.Describe(w.ctx)).Results["all"]), "[7]")
+	})
 }

@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -53,8 +54,8 @@ func TestACompensationThatIsDeployedLater(t *testing.T) {
 
 func TestACallThatIsGivenUpIsCompensated(t *testing.T) {
 	onlyWithPostgres(t)
-	givesUp(t, client, triumvir.Retry{Attempts: 3, Pause: time.Millisecond, PauseMax: time.Millisecond}, 3)
-	givesUp(t, client, triumvir.Retry{Deadline: time.Hour, Pause: 2 * time.Hour}, 1)
+	givesUp(t, triumvir.Retry{Attempts: 3, Pause: time.Millisecond, PauseMax: time.Millisecond}, 3)
+	givesUp(t, triumvir.Retry{Deadline: time.Hour, Pause: 2 * time.Hour}, 1)
 }
 
 func TestATerminatedSagaHasEnded(t *testing.T) {
@@ -65,4 +66,21 @@ func TestATerminatedSagaHasEnded(t *testing.T) {
 	end, err := saga.Wait(ctx)
 	equal(t, end, "terminated")
 	fails(t, err, triumvir.ErrTerminated, "")
+}
+
+// givesUp expects so many attempts at a call, and then its compensation.
+func givesUp(t *testing.T, retry triumvir.Retry, attempts int) {
+	keys, refunds := make(chan string, 100), make(chan *Attempt, 100)
+	ctx, order := workingWith(t, client, triumvir.Call{
+		Name: "charge", Retry: retry, Timeout: time.Minute,
+		Do:   func(_ Context, a *Attempt) (any, error) { keys <- a.Key(); return nil, errors.New("no answer") },
+		Undo: func(_ Context, a *Attempt) error { refunds <- a; return nil },
+	}, call("ship"))
+	equal(t, must(must(order.Start(ctx, "1", nil)).Wait(ctx)), "undone")
+	if len(keys) != attempts || len(refunds) != 1 {
+		t.Fatal(len(keys), "attempts, and compensations:", len(refunds))
+	}
+	refund := <-refunds
+	equal(t, []bool{refund.GivenUp(), refund.StepKey() == <-keys, refund.StepKey() == refund.Key()}, []bool{true, true, false})
+	fails(t, refund.ResultOf("charge", new(any)), nil, "was given up")
 }

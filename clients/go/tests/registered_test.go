@@ -1,6 +1,6 @@
 package tests
 
-// The cases of docs/use/contract.md with registered databases, by their numbers.
+// The cases of docs/use/contract.md with registered databases, by their numbers. Cases 5 and 10 cannot occur in Go.
 
 import (
 	"cmp"
@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"triumvir.dev/triumvir"
-	"triumvir.dev/triumvir/triumvirtest"
 )
 
 const failing = "insert into t values (null)"
@@ -266,27 +265,19 @@ func TestRegistered18ADeferredConstraint(t *testing.T) {
 	})
 }
 
-func TestRegisteredWithOnceSagasTheFakeAndAt(t *testing.T) {
+func TestRegisteredWithOnceSagasAndParts(t *testing.T) {
 	eachDriver(t, func(t *testing.T, s *shop) {
-		fake := triumvirtest.NewFake(t)
-		for _, client := range []*triumvir.Client{s.Client, must(triumvir.New(triumvir.Config{Transport: fake, Databases: s.config().Databases}))} {
-			r := newRow()
-			pack := func(ctx Context, txn *Transaction) error {
-				return txn.In(ctx, "stock", func(ctx Context) error { return s.order(r, nil)(ctx, txn) }, triumvir.Once("packer", fmt.Sprint(r)))
-			}
-			fails(t, client.Transact(t.Context(), s.order(r, pack)), triumvir.ErrNotPrepared, "Once must come before")
-			fails(t, client.Transact(t.Context(), s.order(r, s.ignoring(failing))), triumvir.ErrNotPrepared, "has failed")
-			ok(t, client.Transact(t.Context(), pack))
-			fails(t, client.Transact(t.Context(), pack), triumvir.ErrAlreadyDone, "")
-			r.isEverywhere(t)
-		}
+		r, stepped := newRow(), newRow()
+		pack := s.orderWith(r, nil, triumvir.Once("packer", fmt.Sprint(r)))
+		fails(t, s.Transact(t.Context(), s.order(r, pack)), triumvir.ErrNotPrepared, "Once must come before")
+		fails(t, s.Transact(t.Context(), s.order(r, s.ignoring(failing))), triumvir.ErrNotPrepared, "has failed")
+		ok(t, s.Transact(t.Context(), pack))
+		fails(t, s.Transact(t.Context(), pack), triumvir.ErrAlreadyDone, "")
+		r.isEverywhere(t)
 
-		mixed, stepped := newRow(), newRow()
-		ok(t, s.Transact(t.Context(), func(ctx Context, txn *Transaction) error {
-			return cmp.Or(s.orders.Write(ctx, mixed.n()), stacks[0].write(ctx, txn, "stock", mixed, nil))
-		}))
-		mixed.isEverywhere(t)
-		s.refuses(triumvir.ErrNotPrepared, "already has its part", stacks[0].order(newRow(), nil))
+		s.refuses(triumvir.ErrNotPrepared, "already has its part", func(_ Context, txn *Transaction) error {
+			return txn.Add("stock", triumvir.Prepared())
+		})
 
 		ctx, order := workingWith(t, s.Client, triumvir.Step{Name: "place", Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
 			return nil, s.order(stepped, nil)(ctx, a.Transaction)

@@ -18,13 +18,13 @@ func working(t *testing.T, steps ...triumvir.AnyStep) (Context, *triumvir.Saga) 
 }
 
 func TestSagas(t *testing.T) {
-	s := stacks[0]
+	s := plainShop(t)
 	input := func(a *triumvir.Attempt) (r row) { must(0, a.Input(&r)); return r }
-	ctx, order := working(t,
+	ctx, order := workingWith(t, s.Client,
 		triumvir.Step{
 			Name: "reserve",
 			Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
-				return a.SagaKey(), s.write(ctx, a.Transaction, "stock", input(a), nil)
+				return a.SagaKey(), s.stock.Write(ctx, input(a).n())
 			},
 			Undo: func(ctx Context, a *triumvir.Attempt) error {
 				return a.Add("stock", triumvir.SQL(triumvir.Statement{Text: fmt.Sprint("delete from t where n = ", input(a))}))
@@ -35,7 +35,7 @@ func TestSagas(t *testing.T) {
 		triumvir.Wait{Name: "approved"},
 		triumvir.Step{Name: "place", Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
 			var isApproved bool
-			err := cmp.Or(a.ResultOf("approved", &isApproved), s.write(ctx, a.Transaction, "orders", input(a), nil))
+			err := cmp.Or(a.ResultOf("approved", &isApproved), s.orders.Write(ctx, input(a).n()))
 			if err == nil && !isApproved {
 				err = fmt.Errorf("place: %w", triumvir.Refuse("not\napproved"))
 			}
@@ -65,17 +65,18 @@ func TestSagas(t *testing.T) {
 }
 
 func TestABugUndoesNoSaga(t *testing.T) {
+	s := plainShop(t)
 	bugs := map[string]func() error{
 		"panic":   func() error { panic("a bug") },
 		"exit":    func() error { runtime.Goexit(); return nil },
 		"joined":  func() error { return errors.Join(triumvir.Refuse("no"), errOutOfStock) },
 		"package": func() error { return errorOf(client.Abort(t.Context(), "no id")) },
 	}
-	ctx, order := working(t,
+	ctx, order := workingWith(t, s.Client,
 		triumvir.Step{Name: "place", Do: func(ctx Context, a *triumvir.Attempt) (any, error) {
 			var r row
 			must(0, a.Input(&r))
-			if err := client.Transact(ctx, stacks[0].order(r, nil)); err != nil || a.Failures() > 0 {
+			if err := s.Transact(ctx, s.order(r, nil)); err != nil || a.Failures() > 0 {
 				return nil, err
 			}
 			return nil, bugs[a.SagaKey()]()

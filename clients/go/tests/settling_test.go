@@ -223,8 +223,8 @@ func TestOnePhaseWhileTheDatabaseStaysDown(t *testing.T) {
 				o.deliver()
 			}
 			o.cut()
-			var unknown *triumvir.UnknownError
-			if !errors.As(o.result(), &unknown) {
+			unknown, is := errors.AsType[*triumvir.UnknownError](o.result())
+			if !is {
 				t.Fatal(o.result())
 			}
 			contains(t, unknown.ID, "^orders/"+keyPattern+"$")
@@ -320,8 +320,9 @@ func TestOnePhaseWithWaitsThatAreCancelled(t *testing.T) {
 		s, r := open(t, library), newRow()
 		stop := p.cancelWaits(t)
 		s.inOnePhase(noCluster(t), impatient)
-		var unknown *triumvir.UnknownError
-		if err := s.Transact(limited(t), s.placing(r, nil)); !errors.As(err, &unknown) {
+		err := s.Transact(limited(t), s.placing(r, nil))
+		unknown, is := errors.AsType[*triumvir.UnknownError](err)
+		if !is {
 			t.Fatal("the commit was believed: ", err)
 		}
 		stop()

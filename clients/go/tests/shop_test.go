@@ -57,6 +57,15 @@ func (s *shop) order(r row, then triumvir.Work) triumvir.Work {
 	}
 }
 
+// orderWith is order in a block at stock.
+func (s *shop) orderWith(r row, then triumvir.Work, options ...triumvir.BlockOption) triumvir.Work {
+	return func(ctx Context, txn *Transaction) error {
+		return txn.In(ctx, "stock", func(ctx Context) error { return s.order(r, then)(ctx, txn) }, options...)
+	}
+}
+
+func outOfStock(Context, *Transaction) error { return errOutOfStock }
+
 func (s *shop) commits(then triumvir.Work) row {
 	s.t.Helper()
 	r := newRow()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir"
+	"triumvir.dev/triumvir/tests/internal/libraries"
 )
 
 // A journal is a log that a test can read.
@@ -203,28 +204,6 @@ func TestFailedAttemptsHaveTheirTraceback(t *testing.T) {
 	equal(t, failed[1].BeganMillis > 0 && failed[1].EndedMillis >= failed[1].BeganMillis && failed[1].Transaction != "", true)
 }
 
-func TestOlderReplicas(t *testing.T) {
-	onlyWithPostgres(t)
-	var refusals atomic.Int32
-	older := throughGateway(t, triumvir.Config{}, func(p passage) (int, string) {
-		for _, field := range []string{"claim", "worker", "lease_millis", "version", "next", "fatal", "traceback"} {
-			if strings.Contains(string(p.body), `"`+field+`":`) {
-				refusals.Add(1)
-				return 400, `{"retry": "no", "title": "Malformed", "detail": "unknown field ` + field + `", "next": "Repair it"}`
-			}
-		}
-		status, body := p.forward()
-		return status, belowLevelNine(body)
-	})
-	ctx, order := limited(t), older.Saga(newKind())
-	work(t, order, triumvir.Plan{Concurrency: 1, Steps: steps(call("a"), triumvir.Call{Name: "b", Do: func(_ Context, a *Attempt) (any, error) {
-		return map[bool]any{true: func() {}}[a.Failures() == 0], nil
-	}})})
-	equal(t, len(reaches(t, must(order.Start(ctx, "1", nil)), "done").Failed), 1)
-	equal(t, refusals.Load(), 1)
-	fails(t, order.Work(ctx, triumvir.Plan{Version: 1, Steps: steps(call("a"))}), triumvir.ErrRefused, "needs newer replicas")
-}
-
 func TestAStepMayOutlastOrphanAfter(t *testing.T) {
 	t.Parallel()
 	onlyWithPostgres(t)
@@ -232,17 +211,17 @@ func TestAStepMayOutlastOrphanAfter(t *testing.T) {
 	background(t, "env", "TRIUMVIR_ADAPTERS_ORPHAN_AFTER=1s", must(exec.LookPath("triumvir")), "server", "--replica", "1",
 		"--initial-cluster", "1="+spareAddress(1), "--listen", spareAddress(1), "--http-listen", spareAddress(2), "--data", t.TempDir(),
 		"--vote-timeout", "1m", "--away-after", "1m", "--database", os.ExpandEnv("slow=postgres://$PGUSER@$PGHOST:$PGPORT/slow"))
-	own, db := must(triumvir.New(triumvir.Config{Replicas: []string{spareAddress(2)}})), stacks[0].open(dsn("slow"))
-	defer db.stop()
-	ok(t, db.exec(t.Context(), "create table t (n int)"))
-	write := func(ctx Context, txn *Transaction) error {
-		return db.at(ctx, txn, "slow", func(h handle) error { return h.exec("insert into t values (1)") })
-	}
+	db := libraries.All[0].Open(dsn("slow"), 1)
+	defer db.Close()
+	own := must(triumvir.New(triumvir.Config{Replicas: []string{spareAddress(2)}, Databases: map[string]any{"slow": db.Registered}}))
+	ok(t, db.Exec(t.Context(), "create table t (n int)"))
+	write := func(ctx Context, _ *Transaction) error { return db.Write(ctx, 1) }
 	until(t, "a transaction commits", func() bool { return own.Transact(t.Context(), write) == nil })
 	ctx, order := workingWith(t, own, triumvir.Step{Name: "slow", Timeout: time.Minute, Do: func(ctx Context, a *Attempt) (any, error) {
 		// Work that is prepared later, and is no step, shows when the time is over.
 		const canary = "select from pg_prepared_xacts where database = 'slow' having count(*) > 1"
-		err := cmp.Or(write(ctx, a.Transaction), own.Join(triumvir.Independent(ctx), a.ID()[:24]+"000000000000", write))
+		prepare := func(id string) error { return own.Join(triumvir.Independent(ctx), id, write) }
+		err := cmp.Or(a.Add("slow", triumvir.Prepared()), prepare(a.ID()), prepare(a.ID()[:24]+"000000000000"))
 		for err == nil && hasRow("orders", canary) {
 			time.Sleep(50 * time.Millisecond)
 		}

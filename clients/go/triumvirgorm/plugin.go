@@ -1,3 +1,4 @@
+// Package triumvirgorm lets Triumvir's transactions see the errors of GORM.
 package triumvirgorm
 
 import (

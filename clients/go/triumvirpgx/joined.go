@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -15,9 +14,6 @@ import (
 	"triumvir.dev/triumvir/internal/sqltext"
 	"triumvir.dev/triumvir/triumvirpgx/internal/pgxconn"
 )
-
-var errBare = fmt.Errorf("%w: the connection of a registered database is shared. For Conn and LargeObjects, use "+
-	"triumvirpgx.At", triumvir.ErrNotPrepared)
 
 // joined is a pgx.Tx in the branch of a registered pool.
 type joined struct{ handle *triumvir.Handle }
@@ -128,8 +124,6 @@ func (j *joined) Begin(ctx context.Context) (pgx.Tx, error) {
 
 func (j *joined) Commit(context.Context) error   { return asPgx(j.handle.Commit()) }
 func (j *joined) Rollback(context.Context) error { return asPgx(j.handle.Rollback()) }
-func (j *joined) Conn() *pgx.Conn                { panic(errBare) }
-func (j *joined) LargeObjects() pgx.LargeObjects { panic(errBare) }
 
 func asPgx(err error) error {
 	if err == sql.ErrTxDone {

@@ -128,8 +128,8 @@ func (p *Pool) CopyFrom(ctx context.Context, table pgx.Identifier, columns []str
 // Begin is BeginTx without options.
 func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) { return p.BeginTx(ctx, pgx.TxOptions{}) }
 
-// BeginTx makes a savepoint inside a transaction, where only the isolation level of the options counts. The methods
-// Conn and LargeObjects of that Tx panic: they need [At].
+// BeginTx makes a savepoint inside a transaction, where only the isolation level of the options counts. The method
+// Conn of that Tx panics: call [UseConn] in its place.
 func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
 	handle, err := triumvir.Find(ctx, p, levels[options.IsoLevel])
 	if err != nil {

@@ -51,7 +51,7 @@ func (o outer) exec(statements ...string) error {
 
 // Commit rolls back if it fails, as the commit of a transaction does.
 func (o outer) Commit() error {
-	if err := o.exec(branch.Ending(true, true)...); err != nil {
+	if err := o.exec(branch.Ending(true)...); err != nil {
 		return errors.Join(err, o.Rollback())
 	}
 	return nil
@@ -61,7 +61,7 @@ func (o outer) BeginTx(context.Context, driver.TxOptions) (driver.Tx, error) {
 	return o, o.exec(branch.Outermost)
 }
 
-func (o outer) Rollback() error                              { return o.exec(branch.Ending(true, false)...) }
+func (o outer) Rollback() error                              { return o.exec(branch.Ending(false)...) }
 func (o outer) Connect(context.Context) (driver.Conn, error) { return &sqlproxy.Conn{Router: o}, nil }
 func (o outer) Driver() driver.Driver                        { return nil }
 func (o outer) Release()                                     {}

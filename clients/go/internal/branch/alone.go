@@ -18,14 +18,14 @@ type unsent struct{ error }
 
 func (u unsent) Unwrap() error { return u.error }
 
-// BeginAlone is [Branch.Begin] without the cluster, and so without the check of the database's identity.
+// BeginAlone is [Shared.Start] without the cluster, and so without the check of the database's identity.
 func (s *Shared) BeginAlone(ctx context.Context, commits *Commits) (err error) {
-	if s.commits, err = commits.enter(ctx, s.Plain.Take); err != nil {
+	if s.commits, err = commits.enter(ctx, s.take); err != nil {
 		s.WasLost = ctx.Err() == nil
 		return s.interrupted(ctx, err)
 	}
 	s.Database, s.Kind = s.commits.database, s.commits.database.Kind
-	return s.Branch.Begin(ctx, &s.Plain)
+	return s.Start(ctx)
 }
 
 // HasBegunAlone reports whether BeginAlone has begun the branch.
@@ -39,7 +39,7 @@ func (p postgres) beginAlone(ctx context.Context) error {
 	for _, text := range p.guards() {
 		calls = append(calls, call{text: text})
 	}
-	isPiped, err := p.commits.use(p.session(), p.key, func(pipe *pipe) error {
+	isPiped, err := p.commits.use(p.conn, p.key, func(pipe *pipe) error {
 		if !pipe.isIdle() {
 			return p.named(AlreadyOpen)
 		}
@@ -53,7 +53,7 @@ func (p postgres) beginAlone(ctx context.Context) error {
 			return err
 		}
 	}
-	return p.conn.Begin(ctx, p.first())
+	return p.beginWith(ctx, p.first())
 }
 
 func (m *mysql) beginAlone(ctx context.Context, setTimeout string) error {
@@ -148,7 +148,7 @@ func (p postgres) commitWith(ctx context.Context, marker *Marker, isBlind bool) 
 		return unsent{err}
 	}
 	unguard := "CLOSE " + p.guard()
-	isPiped, err := p.commits.use(p.session(), p.key, func(pipe *pipe) error {
+	isPiped, err := p.commits.use(p.conn, p.key, func(pipe *pipe) error {
 		insert, err := marker.insert(p.Database.markers, true)
 		if err != nil {
 			return unsent{err}
@@ -166,7 +166,7 @@ func (p postgres) commitWith(ctx context.Context, marker *Marker, isBlind bool) 
 	if isBlind {
 		return p.exec(ctx, text) // Choose has found no standby server.
 	}
-	return commitUnwarned(ctx, p.session(), text)
+	return commitUnwarned(ctx, p.conn, text)
 }
 
 func (m *mysql) commitWith(ctx context.Context, marker *Marker) error {

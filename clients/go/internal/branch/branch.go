@@ -2,9 +2,7 @@
 package branch
 
 import (
-	"cmp"
 	"context"
-	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"fmt"
@@ -22,16 +20,12 @@ const CleanUp = 5 * time.Second
 // How long the end of a savepoint may take. Libraries give it no context.
 const savepointTimeout = time.Minute
 
-// A Conn is a driver's connection, and the application's work for it.
-type Conn interface {
-	Session
-	// Acquire takes the connection. If it succeeds, Release follows.
-	Acquire(ctx context.Context, b *Branch) error
-	// Begin begins a transaction in PostgreSQL, and runs first in the same round trip. For the fake, first is nil, and
-	// the database can be any.
-	Begin(ctx context.Context, first []string) error
-	// Work calls the application. Afterwards, even after a panic, its handle no longer reaches the connection.
-	Work(ctx context.Context) error
+// A Session is a connection of a driver. The root package documents it as Conn.
+type Session interface {
+	Exec(ctx context.Context, statement string) (int64, error)
+	Ask(ctx context.Context, statement string) (string, error)
+	Key() any
+	Release(keep bool)
 }
 
 // A dialect has the statements of one kind of server.
@@ -56,43 +50,34 @@ type Branch struct {
 	StepTimeout      time.Duration // of the attempt at a saga's step
 	Message          *Message      // of Once in this block, or in one that is open around it
 	HasOnce          bool          // whether it is this block
-	Fake             Fake
+	Ledger           Ledger        // if its connection is a transaction that a test rolls back
 	Database         *Database
 	Cluster          Cluster
 	IsPrompt         bool // whether the commit request follows PREPARE at once
 	IsLocal          bool // whether it is a local step, which commits with a marker
-	IsSavepoint      bool // whether its connection is a transaction that a test rolls back
-	// TakeOuter returns that connection, in place of one from the pool that the application has passed. As a pointer,
-	// it keeps the type comparable, which the released interface is.
-	TakeOuter *func(context.Context) (Session, error)
 
-	IsOwn    bool   // whether the connection is the application's, and goes to no pool
-	Unfence  string // undoes what Conn.Begin has set in the session
-	IsFenced bool   // whether the session is read-only outside this transaction
-	WasLost  bool   // whether the connection has failed
-	Leak     error  // why work may have been committed outside the transaction
+	WasLost bool // whether the connection has failed
 
 	dialect
 	snapshot
-	conn           Conn
+	conn           Session
 	marker         *Marker
 	commits        *commitTable // if it has begun without the cluster, and so may commit in one phase
 	key            any          // of the connection
 	wasReadOnly    atomic.Bool
 	isChanged      bool // whether the application has changed a setting of the session
-	hasEnded       bool // see FoundEnded
+	wasLent        bool // whether the application has had the bare connection
 	hasVoted       bool // whether the work is prepared, and the connection is kept for its commit
 	mistake        atomic.Pointer[error]
 	wasInterrupted atomic.Bool // whether the end of a context has made a call fail
-	isPostgres     atomic.Bool // whether a statement has failed with an SQLSTATE
 	hadConflict    atomic.Bool // whether MariaDB may have rolled back by itself
-	hasLostGuard   atomic.Bool // see LostGuard
+	leak           atomic.Pointer[error]
 }
 
-// Begin takes the connection and begins. Whatever it returns, Close must follow.
-func (b *Branch) Begin(ctx context.Context, conn Conn) error {
+// beginOn begins on a connection that has just been taken.
+func (b *Branch) beginOn(ctx context.Context, conn Session) error {
 	switch {
-	case b.Fake != nil:
+	case b.Ledger != nil:
 		b.dialect = &unprepared{Branch: b}
 	case b.IsLocal && b.Kind == "postgres":
 		b.dialect = markedPostgres{postgres{b}}
@@ -103,28 +88,12 @@ func (b *Branch) Begin(ctx context.Context, conn Conn) error {
 	default:
 		b.dialect = &mysql{Branch: b}
 	}
-	if err := conn.Acquire(ctx, b); err != nil {
-		b.WasLost = ctx.Err() == nil
-		return err
-	}
 	b.conn, b.key = conn, conn.Key()
 	err := b.begin(ctx)
 	if mysqlNumber(err) == myInProgress {
 		return fmt.Errorf("%w (%w)", b.named(AlreadyOpen), err)
 	}
 	return b.interrupted(ctx, b.explain(err))
-}
-
-// Work calls the application. Its own error wins over a mistake that it has made before.
-func (b *Branch) Work(ctx context.Context) error {
-	err := b.explain(b.conn.Work(ctx))
-	switch {
-	case err == nil || errors.Is(err, sql.ErrTxDone):
-		return cmp.Or(b.Mistake(), ctx.Err(), err)
-	case b.hasEnded && sqlState(err) == "25006":
-		return b.Mistake()
-	}
-	return b.interrupted(ctx, err)
 }
 
 // interrupted adds the end of ctx to an error that it has caused. Some drivers report only that error.
@@ -160,7 +129,7 @@ func (b *Branch) finish(ctx context.Context) error { return b.explainEnd(b.prepa
 // explainEnd is explain for statements that need the guard.
 func (b *Branch) explainEnd(err error) error {
 	if sqlState(err) == "34000" {
-		return b.FoundEnded()
+		return b.foundEnded()
 	}
 	return b.explain(err)
 }
@@ -185,7 +154,7 @@ func (b *Branch) Close(ctx context.Context) {
 
 func (b *Branch) release(keep bool) {
 	// The pool's next user must get neither the application's settings, nor what may be the former primary.
-	if keep = keep && (b.IsOwn || !(b.isChanged || b.wasReadOnly.Load())); !keep {
+	if keep = keep && (b.Ledger != nil || !(b.isChanged || b.wasReadOnly.Load())); !keep {
 		b.Database.checked.forget(b.key)
 		if b.commits != nil {
 			b.commits.forget(b.key)
@@ -210,25 +179,6 @@ func execAll(ctx context.Context, conn Session, statements ...string) error {
 	return nil
 }
 
-// Admit is called before each statement of a block, while nobody else uses the connection.
-func (b *Branch) Admit(ctx context.Context, statement string) error {
-	facts := b.read(statement)
-	if err := b.check(facts); err != nil {
-		return err
-	}
-	if err := b.lead(ctx, facts, nil); err != nil {
-		return b.Fail(b.explain(err))
-	}
-	return nil
-}
-
-// Check is the part of Admit that sends nothing.
-func (b *Branch) Check(statement string) error {
-	facts := b.read(statement)
-	b.isChanged = b.isChanged || facts.SetsSession
-	return b.check(facts)
-}
-
 func (b *Branch) read(statement string) sqltext.Facts {
 	if b.Kind == "mariadb" {
 		return sqltext.Read(statement, sqltext.MySQL)
@@ -247,37 +197,29 @@ func (b *Branch) check(facts sqltext.Facts) error {
 	return b.Mistake()
 }
 
-// Observe is called with the error of each statement, and returns it. A server remembers only the errors that it has
-// sent itself.
-func (b *Branch) Observe(err error) error {
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		b.wasInterrupted.Store(true)
-	}
-	switch {
-	case err == nil || err == driver.ErrSkip:
-	case sqlState(err) != "":
-		b.isPostgres.Store(true)
-	case mysqlNumber(err) == myDeadlock:
-		b.Fail(fmt.Errorf("%w: %w", b.named(deadlock), err))
-	case mysqlNumber(err) == myWrongState:
-		b.Fail(b.explain(err))
-	case mysqlNumber(err) == 0 && b.Fake == nil:
-		b.Fail(fmt.Errorf("%w: %w", b.named("a statement has failed in the driver, and the program went on"), err))
-	}
-	return err
-}
-
 // Refuse makes the block fail, and returns its first mistake.
 func (b *Branch) Refuse(mistake string) error { return b.Fail(b.named(mistake)) }
 
-// FoundEnded is Refuse for a transaction that the application has ended unseen.
-func (b *Branch) FoundEnded() error {
-	b.hasEnded = true
-	if b.IsFenced {
+// foundEnded is Refuse for a transaction that the application has ended unseen.
+func (b *Branch) foundEnded() error {
+	if !b.wasLent {
 		return b.Refuse(RolledBack)
 	}
-	b.Leak = b.named(RolledBack + ". Later statements on the bare connection may have committed by themselves")
-	return b.Fail(b.Leak)
+	return b.Fail(b.noteLeak(endedBare))
+}
+
+func (b *Branch) noteLeak(mistake string) error {
+	err := b.named(mistake)
+	b.leak.Store(&err)
+	return err
+}
+
+// Leak returns why work may have been committed outside the transaction, or nil.
+func (b *Branch) Leak() error {
+	if err := b.leak.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // Mistake returns the first mistake, or nil.
@@ -302,7 +244,7 @@ func (b *Branch) wrongDriver() error {
 	return b.named("it is of the kind " + b.Kind + ", but the connection is for another server")
 }
 
-// explain names the mistake that an error of the server or of database/sql stands for.
+// explain names the mistake that an error of the server stands for.
 func (b *Branch) explain(err error) error {
 	if err == nil || errors.Is(err, ErrNotPrepared) {
 		return err
@@ -325,8 +267,6 @@ func (b *Branch) explain(err error) error {
 		mistake = deadlock
 	case number == myWrongState:
 		mistake = notInXA
-	case strings.Contains(text, "sql: Tx.Stmt: statement from different database"):
-		mistake = foreignStmt
 	default:
 		return err
 	}

@@ -63,7 +63,7 @@ func (s *Shared) canCommitAlone(ctx context.Context) (bool, error) {
 			return false, err
 		}
 	}
-	if s.isBlind = !s.commits.has(s.key) && hidesWarnings(s.Plain.Session); s.isBlind {
+	if s.isBlind = !s.commits.has(s.key) && hidesWarnings(s.Session); s.isBlind {
 		hasStandby, err := s.holds(ctx, s.Database.markers.HasStandby)
 		return !hasStandby, err
 	}

@@ -51,18 +51,6 @@ func Report(ctx context.Context, err error, send func(ctx context.Context, state
 	send(ctx, "SELECT 1")
 }
 
-type optionalKey struct{}
-
-// ReportIfStrict is [Report] for an error that a correct program may handle, unless its client is strict.
-func ReportIfStrict(ctx context.Context, err error, send func(ctx context.Context, statement string)) {
-	Report(context.WithValue(ctx, optionalKey{}, true), err, send)
-}
-
-// Ignores says whether ctx is that of a report which only a strict client heeds.
-func (s *Shared) Ignores(ctx context.Context) bool {
-	return !s.IsStrict && ctx.Value(optionalKey{}) != nil
-}
-
 // Reported returns the error for which [Report] has made ctx, or nil.
 func Reported(ctx context.Context) error {
 	err, _ := ctx.Value(reportKey{}).(error)

@@ -48,7 +48,7 @@ func (t table) confirm(ctx context.Context, kind string) error {
 // confirm gives up the branch that has seen the row of its message. It leaves an empty transaction for rollBack.
 func (p postgres) confirm(ctx context.Context) error {
 	// The user need not have the right to delete. A commit also waits after a write that was rolled back.
-	return commitUnwarned(ctx, p.session(), "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE; "+
+	return commitUnwarned(ctx, p.conn, "ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE; "+
 		postgresTimeout+", "+postgresDurable+"; SAVEPOINT triumvir_write; "+
 		"INSERT INTO triumvir_received (consumer, id) VALUES ('', '"+cluster.RandomID()+"'); ROLLBACK TO triumvir_write; COMMIT AND CHAIN")
 }

@@ -27,8 +27,6 @@ const (
 	Committed  = guardText + ". Remove the commit from this block: the transaction commits at its end, in all databases"
 	RolledBack = "a rollback or a refused commit has ended the transaction inside the block. Remove it, also " +
 		"`defer tx.Rollback()`: returning an error rolls back. To go on after an error, use a savepoint"
-	OpenRows    = "the rows of a query or the results of a batch are still open. Close them first"
-	InUse       = "another block or goroutine uses the same connection. Give each its own"
 	AlreadyOpen = "the connection has an open transaction already. Commit it or roll it back before this block"
 
 	Failed    = "a statement in this block has failed, and the program went on. To go on after an error, use a savepoint"
@@ -36,10 +34,13 @@ const (
 	notInXA   = "COMMIT, ROLLBACK, BEGIN or a change of the schema inside a distributed transaction. Remove it"
 	unguarded = "a statement has ended the transaction of a local step, which this server cannot prevent. Remove the COMMIT, " +
 		"the ROLLBACK or the change of the schema"
-	several  = "a text with several statements begins or ends a transaction or a savepoint. Send each by itself"
-	mixed    = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
-	started  = "a rollback to a savepoint cannot take back the start of a saga. Start it after the inner transaction has ended"
-	lateLock = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
+	endedBare = "a rollback or a refused commit on the bare connection has ended the transaction. Remove it. " +
+		"Later statements on that connection may have committed by themselves"
+	whileLent = "a statement waits for the connection, which its own function holds. Send it on the bare connection, or afterwards"
+	several   = "a text with several statements begins or ends a transaction or a savepoint. Send each by itself"
+	mixed     = "a rollback to a savepoint would also undo statements from outside its block or its Tx. Run them before or after it"
+	started   = "a rollback to a savepoint cannot take back the start of a saga. Start it after the inner transaction has ended"
+	lateLock  = "LOCK TABLE comes after Once or a savepoint has taken the snapshot, so this isolation level would read old " +
 		"data. Use read committed, or give Once to another database"
 	lateLevel = "SET TRANSACTION comes after the transaction has begun. For an isolation level, give the option " +
 		"triumvir.Isolation to the first block at this database"
@@ -48,7 +49,6 @@ const (
 	cutOff  = "the end of a context has interrupted a statement. That has cost the connection, and all savepoints with it. " +
 		"To go on after a slow statement, let the server time it out"
 	foreignSetting = "an inner transaction has set %s, and a statement from outside its Tx would get that, too. Run it before or after"
-	foreignStmt    = "Tx.Stmt cannot take a statement that was prepared outside the block. Use Tx.Prepare, or sqlc's New(tx)"
 )
 
 // The errors of MariaDB and MySQL.
@@ -126,8 +126,11 @@ func spoils(err error) bool {
 }
 
 func sqlState(err error) string {
-	var coded interface{ SQLState() string }
-	if errors.As(err, &coded) {
+	type withState interface {
+		error
+		SQLState() string
+	}
+	if coded, ok := errors.AsType[withState](err); ok {
 		return coded.SQLState()
 	}
 	return ""

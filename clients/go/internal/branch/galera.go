@@ -47,7 +47,7 @@ func (g *galera) rollBack(ctx context.Context) error {
 	}
 	// A function that fails may have committed, too. After a conflict, a missing guard does not show that.
 	if g.isGuarded && !g.hadConflict.Load() && !mayRollBack(g.Mistake()) {
-		_ = g.releaseGuard(ctx) // LostGuard has the result.
+		_ = g.releaseGuard(ctx) // Leak has the result.
 	}
 	return g.exec(ctx, "ROLLBACK AND NO CHAIN", galeraUnfence)
 }
@@ -57,17 +57,7 @@ func (g *galera) releaseGuard(ctx context.Context) error {
 	if err := g.exec(ctx, "RELEASE "+galeraGuard); mysqlNumber(err) != myNoSavepoint {
 		return err
 	}
-	g.hasLostGuard.Store(true)
-	return g.LostGuard()
-}
-
-// LostGuard returns an error if the application has ended the transaction of a local step without XA. Its work may then
-// be committed without a marker.
-func (b *Branch) LostGuard() error {
-	if b.hasLostGuard.Load() {
-		return b.named(unguarded)
-	}
-	return nil
+	return g.noteLeak(unguarded)
 }
 
 // mayRollBack reports whether the server may end the whole transaction with this error. For a lock timeout, that

@@ -15,7 +15,7 @@ type Cluster interface {
 // A Database is what the cluster says about a participant, or what [Markers] has found out without it.
 type Database struct {
 	Kind     string
-	Identity *Identity // absent in older clusters, and before the adapter has connected
+	Identity *Identity // absent before the adapter has connected
 
 	// Whether it belongs to a [Namesake], whose connections may also have the local identity. No transaction uses it.
 	isNamesake bool
@@ -65,10 +65,8 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 			b.Database.checked.store(b.key, "")
 			return nil
 		case sqlState(err) == "42501":
-			if isFresh {
-				return fmt.Errorf("%w: %w", b.named("this user may not check that its connection leads to the "+
-					"participant's database. Grant the right, or upgrade the cluster"), err)
-			}
+			return fmt.Errorf("%w: %w", b.named("this user may not check that its connection leads to the "+
+				"participant's database. Grant the right"), err)
 		case err != nil && sqlState(err) != "42P01" && mysqlNumber(err) != myNoTable:
 			return err
 		case isFresh:
@@ -79,7 +77,7 @@ func (b *Branch) identify(ctx context.Context, ask func(ctx context.Context, que
 			return fmt.Errorf("%w: the connection for %s leads to another database than the cluster's %[2]s: it has "+
 				"the identity %q, not %q. %s", ErrNotPrepared, b.Participant, found, identity.Value, advice)
 		}
-		// The database may have moved, or the cluster may have been upgraded.
+		// The database may have moved.
 		moved, err := b.Cluster.Describe(ctx, b.Participant)
 		if err != nil {
 			return err

@@ -54,9 +54,6 @@ func execLingering(ctx context.Context, conn Session, statements ...string) erro
 // execDetached returns at the end of ctx, even if the driver does not: lib/pq goes on waiting for a pooler. The
 // connection is closed when the driver returns. Unless it mayLinger, the driver is interrupted at once.
 func execDetached(ctx context.Context, conn Session, statement string, mayLinger bool) (int64, error) {
-	if plain, ok := conn.(interface{ session() Session }); ok {
-		conn = plain.session()
-	}
 	h, ok := conn.(Held)
 	if !ok || ctx.Done() == nil || ctx.Err() != nil || !mayLinger && h.isOfPgx() {
 		return conn.Exec(ctx, statement)

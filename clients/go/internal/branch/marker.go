@@ -94,17 +94,17 @@ func (s *Shared) CommitWith(ctx context.Context, marker *Marker) error {
 type markedPostgres struct{ postgres }
 
 func (p markedPostgres) begin(ctx context.Context) error {
-	if _, isNew := p.session().(Pipeline); isNew {
+	if _, isNew := p.conn.(Pipeline); isNew {
 		return p.exec(ctx, "BEGIN; "+strings.Join(p.first(), "; "))
 	}
-	return p.conn.Begin(ctx, append(p.first(), "SELECT 1"))
+	return p.beginWith(ctx, append(p.first(), "SELECT 1"))
 }
 
 func (p markedPostgres) prepare(ctx context.Context) error {
 	if err := p.guardAgain(ctx); err != nil {
 		return err
 	}
-	err := p.marker.inPostgres(ctx, p.session(), p.Database.markers, "CLOSE "+p.guard())
+	err := p.marker.inPostgres(ctx, p.conn, p.Database.markers, "CLOSE "+p.guard())
 	// The application has deallocated the insert, and the driver does not know that.
 	p.isChanged = p.isChanged || sqlState(err) == "26000"
 	if hasCommitted(err) {

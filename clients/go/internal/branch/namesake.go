@@ -52,7 +52,7 @@ func (n *Namesake) Checked(take func(context.Context) (Session, error)) func(con
 }
 
 func (n *Namesake) check(ctx context.Context, database *Database, conn Session) error {
-	b := &Branch{Participant: n.Name, Kind: database.Kind, Database: database, Cluster: n, conn: &Plain{Session: conn}, key: conn.Key()}
+	b := &Branch{Participant: n.Name, Kind: database.Kind, Database: database, Cluster: n, conn: conn, key: conn.Key()}
 	if b.Kind == "postgres" {
 		err := b.identify(ctx, postgres{b}.askIdentity)
 		if mysqlNumber(err) != 0 {

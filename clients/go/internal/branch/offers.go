@@ -35,15 +35,14 @@ type Offers struct {
 	// Ask asks the cluster about a database, and passes the answer to Hear. No transaction waits for it.
 	Ask func(participant string)
 
-	mu      sync.Mutex
-	of      map[string]*standing
-	isHeard bool
+	mu sync.Mutex
+	of map[string]*standing
 }
 
 // A standing is what is known about the votes of one database.
 type standing struct {
 	offer    *Offer
-	why      string        // why there is none. A cluster of an earlier version does not say
+	why      string        // why there is none
 	due      time.Time     // when the cluster is asked again
 	refused  time.Duration // for how long the last answer is used, if it is a refusal
 	isAsking bool
@@ -72,15 +71,7 @@ func (o *Offers) Hear(participant string, offer *Offer, why string) {
 			s.refused = min(max(2*s.refused, refusalFor), offerFor)
 			s.due = time.Now().Add(s.refused)
 		}
-		o.isHeard = offer != nil || why != ""
 	})
-}
-
-// IsHeard reports whether the cluster has shown that it knows of carried votes.
-func (o *Offers) IsHeard() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.isHeard
 }
 
 // Get returns the offer for a database, or else the reason. If that is old, the cluster is asked in the background.

@@ -34,14 +34,6 @@ const (
 
 type postgres struct{ *Branch }
 
-// session returns the connection with the methods of its driver.
-func (p postgres) session() Session {
-	if plain, ok := p.conn.(interface{ session() Session }); ok {
-		return plain.session()
-	}
-	return p.conn
-}
-
 // guard names a holdable cursor that fails when COMMIT evaluates it. After any end of the transaction, CLOSE fails.
 func (p postgres) guard() string {
 	if p.IsLocal || p.commits != nil {
@@ -76,10 +68,20 @@ func (p postgres) begin(ctx context.Context) error {
 	}
 	err := p.identify(ctx, p.askIdentity)
 	if err == nil {
-		err = p.conn.Begin(ctx, p.first())
+		err = p.beginWith(ctx, p.first())
 	}
 	if mysqlNumber(err) != 0 {
 		return p.wrongDriver()
+	}
+	return err
+}
+
+// beginWith begins, and runs first in the same round trip. Its last statement is a SELECT without a condition.
+func (p postgres) beginWith(ctx context.Context, first []string) error {
+	rows, err := execDetached(ctx, p.conn, "BEGIN; "+strings.Join(first, "; ")+ifNew, false)
+	if err == nil && rows == 0 {
+		// Its work would be somebody else's.
+		return p.named(AlreadyOpen)
 	}
 	return err
 }
@@ -111,14 +113,14 @@ func (p postgres) prepare(ctx context.Context) error {
 	if p.IsPrompt {
 		name += "/" + Prompt
 	}
-	err := p.exec(ctx, "CLOSE "+p.guard()+"; "+p.Unfence+"PREPARE TRANSACTION '"+name+"'")
+	err := p.exec(ctx, "CLOSE "+p.guard()+"; PREPARE TRANSACTION '"+name+"'")
 	if err == nil {
 		p.release(true)
 	}
 	return err
 }
 
-func (p postgres) rollBack(ctx context.Context) error { return p.exec(ctx, "ROLLBACK; "+p.Unfence) }
+func (p postgres) rollBack(ctx context.Context) error { return p.exec(ctx, "ROLLBACK") }
 
 // Take also takes an advisory lock: a statement can try that without an error, and pg_locks shows it. A block inside
 // the one with Once is prepared before that one. So it takes such a lock, too, but writes no row.
@@ -149,13 +151,9 @@ func (p postgres) Holder(ctx context.Context) (string, error) {
 
 // createTable commits the table, and begins again. In a prepared transaction, it would block all other consumers.
 func (p postgres) createTable(ctx context.Context) error {
-	begin := "BEGIN"
-	if p.Unfence != "" {
-		begin = "BEGIN READ WRITE"
-	}
 	// IF NOT EXISTS alone fails if two do it at once.
 	alone := fmt.Sprintf("SELECT pg_advisory_xact_lock(%d)", lockNumber("triumvir_received"))
-	err := p.exec(ctx, "ROLLBACK", begin, postgresTimeout, alone, postgresTable, "COMMIT AND CHAIN", strings.Join(p.first(), "; "))
+	err := p.exec(ctx, "ROLLBACK", "BEGIN", postgresTimeout, alone, postgresTable, "COMMIT AND CHAIN", strings.Join(p.first(), "; "))
 	if sqlState(err) == "42501" {
 		return p.named(noTable + postgresTable)
 	}

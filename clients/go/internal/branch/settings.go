@@ -45,7 +45,7 @@ func (s *Shared) remember(ctx context.Context, from origin, statement string, ar
 		if slices.ContainsFunc(settings, func(known setting) bool { return known.name == name }) {
 			continue
 		}
-		// The fake does not know its server.
+		// The branch in a test's transaction does not know its server.
 		if former, err := s.show(ctx, name); err == nil {
 			settings = append(settings, setting{name, former})
 		} else if mysqlNumber(err) == 0 {

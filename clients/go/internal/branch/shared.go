@@ -17,12 +17,12 @@ import (
 // Shared is the branch of a registered database. All blocks and goroutines of its transaction use it, one at a time.
 type Shared struct {
 	*Branch
-	Plain Plain
+	// Session is its connection, from Start on. It stays set after the connection is released.
+	Session Session
 	// Conflict makes an error after which the whole work is retried.
 	Conflict func(text string) error
-	// IsStrict says whether it heeds [ReportIfStrict].
-	IsStrict bool
 
+	take      func(context.Context) (Session, error)
 	busy      chan struct{} // full while somebody uses the connection
 	isClosed  atomic.Bool
 	isSpoiled atomic.Bool
@@ -40,9 +40,18 @@ type Shared struct {
 
 // Share returns a branch that only the caller may use, until Yield.
 func Share(b *Branch, take func(context.Context) (Session, error)) *Shared {
-	s := &Shared{Branch: b, Plain: Plain{Take: take}, busy: make(chan struct{}, 1)}
+	s := &Shared{Branch: b, take: take, busy: make(chan struct{}, 1)}
 	s.busy <- struct{}{}
 	return s
+}
+
+// Start takes the connection and begins. Whatever it returns, Close must follow.
+func (s *Shared) Start(ctx context.Context) (err error) {
+	if s.Session, err = s.take(ctx); err != nil {
+		s.WasLost = ctx.Err() == nil
+		return err
+	}
+	return s.beginOn(ctx, s.Session)
 }
 
 // Yield lets the next one use the connection.
@@ -50,6 +59,9 @@ func (s *Shared) Yield() { <-s.busy }
 
 // Use calls f while nobody else uses the connection.
 func (s *Shared) Use(ctx context.Context, f func() error) error {
+	if ctx.Value(lentKey{s}) != nil {
+		return s.Refuse(whileLent)
+	}
 	select {
 	case s.busy <- struct{}{}:
 	default:
@@ -162,7 +174,7 @@ func (s *Shared) CheckLevel(ctx context.Context, level string) error {
 }
 
 func (s *Shared) checkLevel(ctx context.Context, level string) (err error) {
-	if level == "" || s.Fake != nil || s.failure != nil {
+	if level == "" || s.Ledger != nil || s.failure != nil {
 		return nil
 	}
 	has := s.Isolation

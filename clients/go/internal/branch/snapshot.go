@@ -29,8 +29,7 @@ func (b *Branch) lead(ctx context.Context, facts sqltext.Facts, points []*Point)
 	case b.Kind != "postgres":
 		return nil
 	case facts.Verb < sqltext.Lock:
-		b.isPinned = b.isPinned || facts.Verb == sqltext.Savepoint
-		b.isTaken = b.isTaken || facts.Verb != sqltext.Savepoint
+		b.isTaken = true
 		return postgres{b}.guardAgain(ctx)
 	case b.isTaken || b.isUnguarded:
 		return nil

@@ -11,7 +11,7 @@ const sparePause = time.Minute
 // Spare follows Prepare. If that has closed a connection to MariaDB, and the pool has no other that is idle, it returns
 // a function that opens and checks the next one. Otherwise it returns nil.
 func (s *Shared) Spare() func(context.Context) {
-	held, _ := s.Plain.Session.(Held)
+	held, _ := s.Session.(Held)
 	if m, ok := s.dialect.(*mysql); !ok || m.server != "mariadb" || held.pool == nil {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (s *Shared) Spare() func(context.Context) {
 		if err != nil {
 			return
 		}
-		b := &Branch{Participant: s.Participant, Cluster: s.Cluster, Database: database, conn: &Plain{Session: spare}, key: spare.Key()}
+		b := &Branch{Participant: s.Participant, Cluster: s.Cluster, Database: database, conn: spare, key: spare.Key()}
 		err = (&mysql{Branch: b}).recognize(ctx) // After an error, the next branch finds out why.
 		b.release(err == nil)
 		// A pool may keep no idle connections at all.

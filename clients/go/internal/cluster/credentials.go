@@ -21,11 +21,11 @@ type credentials struct {
 	ca, certificate, key, token string // each may be empty
 }
 
-func credentialsOf(config Config) credentials {
+func credentialsOf(config Config) (credentials, error) {
 	c := credentials{token: absolute(cmp.Or(config.TokenFile, os.Getenv("TRIUMVIR_TOKEN_FILE")))}
-	directory := absolute(cmp.Or(config.Credentials, os.Getenv("TRIUMVIR_CREDENTIALS"), olderCredentials()))
+	directory := absolute(cmp.Or(config.Credentials, os.Getenv("TRIUMVIR_CREDENTIALS")))
 	if directory == "" {
-		return c
+		return c, refuseUnprefixed()
 	}
 	file := func(name string) string { return filepath.Join(directory, name) }
 	switch c.ca = file("ca.crt"); {
@@ -35,16 +35,17 @@ func credentialsOf(config Config) credentials {
 	default:
 		c.certificate, c.key = file("tls.crt"), file("tls.key")
 	}
-	return c
+	return c, nil
 }
 
-// olderCredentials reads a variable whose name the application may use for something else.
-func olderCredentials() string {
+// refuseUnprefixed keeps a client from silently going without the credentials that are meant for it. The application
+// may use the variable for something else.
+func refuseUnprefixed() error {
 	directory := os.Getenv("CREDENTIALS")
-	if _, err := os.Stat(filepath.Join(directory, "ca.crt")); err != nil {
-		return ""
+	if _, err := os.Stat(filepath.Join(directory, "ca.crt")); directory == "" || err != nil {
+		return nil
 	}
-	return directory
+	return errors.New("triumvir: the variable CREDENTIALS is not read: set TRIUMVIR_CREDENTIALS")
 }
 
 // absolute lets the program change its working directory.

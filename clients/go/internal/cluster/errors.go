@@ -48,11 +48,3 @@ func IsDenied(err error) bool {
 	e, ok := err.(*Error)
 	return ok && e.Answer.Code == CodeDenied
 }
-
-// Advise adds a sentence to the text of an [Error].
-func Advise(err error, sentence string) error {
-	if e, ok := err.(*Error); ok {
-		e.Text += ". " + sentence
-	}
-	return err
-}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/released"
 )
 
 const (
@@ -30,6 +29,8 @@ const (
 	CodeEndedOtherwise = "TV0047"
 	// The code of a caller whose token has expired, who is revoked, or who lacks a permission.
 	CodeDenied = "TV0053"
+	// The reason with which a replica refuses the result of a step.
+	ReasonBadResult = "bad-result"
 )
 
 // A Call is a kind of request.
@@ -55,8 +56,6 @@ type Exchange struct {
 	Patience     time.Duration
 	Wait         time.Duration // for which the replica is asked to hold its answer back
 	HoldsLocks   bool          // then it does not wait for a participant that is down
-	IsCancel     bool          // of a saga
-	Level        int           // the feature level that has added its path or one of its fields, if that is above 9
 	InDoubt      bool          // whether it may have been applied. A refusal says nothing about the times before
 
 	lastReason string // of the last problem with which a replica has answered
@@ -68,10 +67,9 @@ func (e *Exchange) changes() bool {
 }
 
 // mayOverlap reports whether a slow request is also sent to the next replica. A second claim would take a second
-// attempt, a second cancel could undo the saga's successor below feature level 12, and a second request for a turn would
-// repeat its report.
+// attempt, and a second request for a turn would repeat its report.
 func (e *Exchange) mayOverlap() bool {
-	return e.Call != CallClaim && !e.IsCancel && (e.Call != callTurn || e.Method != "PUT")
+	return e.Call != CallClaim && (e.Call != callTurn || e.Method != "PUT")
 }
 
 // An Answer is a document from a replica.
@@ -161,9 +159,7 @@ func (l *Link) ask(ctx context.Context, replica string, e *Exchange) (*Answer, e
 		}
 	}
 	response, err := l.Transport.RoundTrip(request)
-	if err != nil && l.IsFake {
-		return nil, err
-	} else if err != nil {
+	if err != nil {
 		return nil, &noAnswer{error: err, wasSent: !isDialError(err)}
 	}
 	defer response.Body.Close()
@@ -172,9 +168,6 @@ func (l *Link) ask(ctx context.Context, replica string, e *Exchange) (*Answer, e
 		return nil, &noAnswer{error: err, wasSent: true}
 	}
 	if json.Unmarshal(a.Body, a) == nil && a.isOurs(e.Call) {
-		if a.Status >= 300 && a.Reason == "" {
-			a.Reason, a.Field = released.Reason(a.Status, a.Code, a.Detail)
-		}
 		return a, nil
 	}
 	err = fmt.Errorf("status %d without a document of Triumvir", a.Status)

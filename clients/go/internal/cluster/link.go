@@ -14,15 +14,11 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/jsontext"
-	"triumvir.dev/triumvir/internal/released"
 	"triumvir.dev/triumvir/internal/tuning"
 )
 
 // Before the work begins, nothing is locked, so the application can be told soon.
 const beginPatience = 10 * time.Second
-
-// NeedsLevelNine ends the text of an error about a feature that an older cluster lacks.
-const NeedsLevelNine = "needs a cluster at feature level 9"
 
 // Config has the settings that the root package documents under the same names.
 type Config struct {
@@ -32,7 +28,6 @@ type Config struct {
 	Logger                 *slog.Logger
 	Trace                  func(context.Context, http.Header)
 	Transport              http.RoundTripper
-	IsFake                 bool // whether Transport answers by itself
 }
 
 // A Link reaches one cluster. It is safe for concurrent use.
@@ -41,7 +36,7 @@ type Link struct {
 	replicas *replicas
 	own      *transport // nil if the application has replaced it
 	clock    atomic.Pointer[clock]
-	name     atomic.Pointer[string] // what all its replicas call the cluster. Older ones do not say
+	name     atomic.Pointer[string] // what all its replicas call the cluster
 	hedge    time.Duration
 }
 
@@ -50,11 +45,15 @@ func New(config Config) (l *Link, err error) {
 	l = &Link{Config: config, hedge: tuning.Hedge}
 	if l.Transport == nil {
 		warn := func(err error) { l.Log().Warn("triumvir: keeping the last usable credentials", "error", err) }
-		if l.own, err = newTransport(credentialsOf(config), warn); err != nil {
+		credentials, err := credentialsOf(config)
+		if err != nil {
+			return nil, err
+		}
+		if l.own, err = newTransport(credentials, warn); err != nil {
 			return nil, err
 		}
 		l.Transport = l.own
-	} else if !l.IsFake && l.Credentials+l.TokenFile != "" {
+	} else if l.Credentials+l.TokenFile != "" {
 		return nil, errors.New("triumvir: Credentials and TokenFile have no effect on your own Transport")
 	}
 	if l.replicas, err = newReplicas(l.Replicas); err != nil {
@@ -154,24 +153,13 @@ func (l *Link) Fetch(ctx context.Context, e *Exchange, into any) error {
 		// The refusal of a retry says nothing about an earlier request.
 		return e.UnlessInDoubt(a.Refusal())
 	}
-	refused := a.Refusal()
-	if e.Level > 0 && (a.Reason == released.UnknownPath || a.Reason == released.UnknownField) {
-		return Advise(refused, fmt.Sprint("This call needs a cluster at feature level ", e.Level))
-	}
-	if a.Reason == released.UnknownPath {
-		// The replica is older than this path.
-		return Advise(refused, "This call "+NeedsLevelNine)
-	}
-	return refused
+	return a.Refusal()
 }
 
 // IsApartFrom reports whether the links are known to have different clusters. Addresses have many spellings.
 func (l *Link) IsApartFrom(ctx context.Context, other *Link) (bool, error) {
 	if l.replicas.overlap(other.replicas) {
 		return false, nil
-	}
-	if l.IsFake || other.IsFake {
-		return l.Transport != other.Transport, nil
 	}
 	for _, link := range []*Link{l, other} {
 		if link.name.Load() == nil {
@@ -180,6 +168,5 @@ func (l *Link) IsApartFrom(ctx context.Context, other *Link) (bool, error) {
 			}
 		}
 	}
-	ours, theirs := *l.name.Load(), *other.name.Load()
-	return ours != theirs && ours != "" && theirs != "", nil
+	return *l.name.Load() != *other.name.Load(), nil
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -42,11 +43,11 @@ func newReplicas(given []string) (*replicas, error) {
 	if len(given) > 0 {
 		return parseReplicas(strings.Join(given, ","), false)
 	}
-	// The application may use this name for something else.
-	if older, err := parseReplicas(os.Getenv("REPLICAS"), false); err == nil {
-		return older, nil
-	}
 	shared := os.Getenv("TRIUMVIR_REPLICAS")
+	// Otherwise the default would silently lead to another cluster. The application may use this name for something else.
+	if _, err := parseReplicas(os.Getenv("REPLICAS"), false); err == nil && shared == "" {
+		return nil, errors.New("triumvir: the variable REPLICAS is not read: set TRIUMVIR_REPLICAS")
+	}
 	return parseReplicas(cmp.Or(shared, defaultReplicas), shared != "")
 }
 

@@ -98,18 +98,13 @@ func (s *sending) askNext(ctx context.Context) <-chan time.Time {
 	l, r := s.link, reply{number: s.idle[0], replica: s.link.replicas.address(s.idle[0])}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s.idle, s.open[r.number], s.cancels = s.idle[1:], r.replica, append(s.cancels, cancel)
-	ask := func() {
+	go func() {
 		defer cancel()
 		if r.answer, r.err = l.ask(ctx, r.replica, s.Exchange); r.err == nil {
 			l.replicas.answered(r.replica, r.answer.Leader)
 		}
 		s.replies <- r
-	}
-	if l.IsFake {
-		ask()
-		return nil
-	}
-	go ask()
+	}()
 	if !s.mayOverlap() {
 		return nil
 	}

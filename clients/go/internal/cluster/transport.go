@@ -179,6 +179,6 @@ func (c *counted) Close() error {
 }
 
 func isDialError(err error) bool {
-	var failure *net.OpError
-	return errors.As(err, &failure) && failure.Op == "dial"
+	failure, ok := errors.AsType[*net.OpError](err)
+	return ok && failure.Op == "dial"
 }

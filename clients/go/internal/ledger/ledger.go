@@ -32,7 +32,7 @@ var isolation = regexp.MustCompile(`(?i)^\s*set\s+transaction\s[^;]*isolation\s+
 // SetsIsolation reports whether a statement must be left out in a test's transaction, where it would come too late.
 func SetsIsolation(statement string) bool { return isolation.MatchString(statement) }
 
-// A Ledger implements [branch.Fake].
+// A Ledger implements [branch.Ledger].
 type Ledger struct {
 	// The server learns that a step commits before its savepoints end, and before its functions for OnCommit run.
 	Commits, Hooks Pending
@@ -67,7 +67,7 @@ func (l *Ledger) Enter(b *branch.Branch) {
 	e := l.lock(b.Txn)
 	defer l.mu.Unlock()
 	e.entered = append(e.entered, b.Participant)
-	b.Fake, b.IsSavepoint, b.IsOwn, b.Database = l, true, true, &branch.Database{}
+	b.Ledger, b.Database = l, &branch.Database{}
 }
 
 // HasEntered reports whether Enter has got such a branch. The ledger may be nil.
@@ -107,12 +107,6 @@ func (l *Ledger) Hold(b *branch.Branch, end func(commit bool) error) error {
 	}
 	e.held[b.Participant] = end
 	return nil
-}
-
-// Held returns the participants at which the transaction has work that waits for End.
-func (l *Ledger) Held(txn string) []string {
-	defer l.mu.Unlock()
-	return slices.Sorted(maps.Keys(l.lock(txn).held))
 }
 
 // End commits or rolls back the held work. After a commit has failed, it rolls back the rest.

@@ -31,7 +31,7 @@ func (h *Holders) at(participant string) *atomic.Int32 {
 	return count.(*atomic.Int32)
 }
 
-// A demand is a transaction's need of a connection. It has no Source if the application passes its pool.
+// A demand is a transaction's need of a connection. It has no Source until it asks for one.
 type demand struct {
 	Source
 	reserved branch.Session // until the work enters the database

@@ -22,7 +22,7 @@ type Runner interface {
 type Route struct {
 	// Run calls send, unless it refuses the statement or handles it by itself.
 	Run func(ctx context.Context, text string, send func(context.Context, Runner) error, args ...any) error
-	// Observe gets and returns the errors that come after Run.
+	// Observe gets and returns the error with which a prepared statement is closed.
 	Observe func(error) error
 	// IsShared says that others use the connection after Run. Then no rows and no prepared statement stay open on it.
 	IsShared bool
@@ -39,7 +39,6 @@ type Router interface {
 // A Conn is a connection of this driver. database/sql makes one call at a time on it, its statements and its rows.
 type Conn struct {
 	Router
-	OpenRows int
 
 	prepared []*stmt // those that are prepared in the server
 }
@@ -147,7 +146,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 		if err == nil && route.IsShared {
 			rows, err = store(open)
 		} else if err == nil {
-			rows, err = stream(open, s.conn, route.Observe)
+			rows, err = stream(open)
 		}
 		return err
 	}, plain...)

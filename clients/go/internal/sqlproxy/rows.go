@@ -38,18 +38,15 @@ func scan(rows *sql.Rows, into []driver.Value) error {
 type streamed struct {
 	columns
 	rows    *sql.Rows
-	conn    *Conn
-	observe func(error) error
 	hasNext bool // whether rows has moved to the next result set already
 }
 
-func stream(rows *sql.Rows, conn *Conn, observe func(error) error) (driver.Rows, error) {
+func stream(rows *sql.Rows) (driver.Rows, error) {
 	types, err := rows.ColumnTypes()
 	if err != nil {
 		return nil, cmp.Or(rows.Close(), err)
 	}
-	conn.OpenRows++
-	return &streamed{columns: types, rows: rows, conn: conn, observe: observe}, nil
+	return &streamed{columns: types, rows: rows}, nil
 }
 
 func (s *streamed) Next(into []driver.Value) error {
@@ -57,7 +54,7 @@ func (s *streamed) Next(into []driver.Value) error {
 		return scan(s.rows, into)
 	}
 	s.HasNextResultSet()
-	return cmp.Or(s.observe(s.rows.Err()), io.EOF)
+	return cmp.Or(s.rows.Err(), io.EOF)
 }
 
 func (s *streamed) HasNextResultSet() bool {
@@ -67,17 +64,14 @@ func (s *streamed) HasNextResultSet() bool {
 
 func (s *streamed) NextResultSet() (err error) {
 	if !s.HasNextResultSet() {
-		return cmp.Or(s.observe(s.rows.Err()), io.EOF)
+		return cmp.Or(s.rows.Err(), io.EOF)
 	}
 	s.hasNext = false
 	s.columns, err = s.rows.ColumnTypes()
 	return err
 }
 
-func (s *streamed) Close() error {
-	s.conn.OpenRows--
-	return s.observe(s.rows.Close())
-}
+func (s *streamed) Close() error { return s.rows.Close() }
 
 // stored rows are a result set in memory, with those that follow it.
 type stored struct {

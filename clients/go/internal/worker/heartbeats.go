@@ -57,10 +57,7 @@ func (r *Run) nextBeat() (_ *cluster.Exchange, progress *json.RawMessage) {
 	r.pulse.mu.Lock()
 	defer r.pulse.mu.Unlock()
 	r.pulse.number++
-	body := jsontext.Fields{"attempt": jsontext.Must(r.ID)}
-	if r.Level >= LevelFields {
-		body["number"] = jsontext.Must(r.pulse.number)
-	}
+	body := jsontext.Fields{"attempt": jsontext.Must(r.ID), "number": jsontext.Must(r.pulse.number)}
 	if progress = r.pulse.unsent.Load(); progress != nil {
 		body["progress"] = *progress
 	}

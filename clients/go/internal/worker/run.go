@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,16 +9,6 @@ import (
 	"time"
 
 	"triumvir.dev/triumvir/internal/cluster"
-	"triumvir.dev/triumvir/internal/released"
-)
-
-// The feature levels from which a cluster knows what a worker may send.
-const (
-	LevelLeases  = 8  // leases, and the fields next, fatal and traceback
-	LevelPaths   = 9  // choices, heartbeats, and the field later
-	LevelFields  = 11 // the fields took_effect and number, and the statements for markers
-	LevelDeploys = 12 // searches, the policies and pauses of schedules, and separate room for the results of waits
-	LevelAhead   = 15 // runs of local steps, and the claim in a start
 )
 
 // The root package exports and documents these.
@@ -32,15 +21,13 @@ var (
 type Assignment struct {
 	ID, Saga, Step, Key string
 	StepKey             string `json:"step_key"`
-	Level               int    `json:"feature_level"`
 	Undo                bool
 	GivenUp             bool `json:"given_up"`
 	Failures            int
 	TimeoutMillis       int64 `json:"timeout_millis"`
-	LeaseMillis         int64 `json:"lease_millis"` // older clusters grant none
 	Input               json.RawMessage
 	Results             map[string]json.RawMessage
-	Visit               int   // older clusters count none
+	Visit               int
 	NowMillis           int64 `json:"now_millis"`
 	Progress            json.RawMessage
 	Parent              string
@@ -76,9 +63,6 @@ func (w *Worker) accept(ctx context.Context, claimed Assignment) *Run {
 	if claimed.ID == "" {
 		return nil
 	}
-	claimed.NowMillis = cmp.Or(claimed.NowMillis, time.Now().UnixMilli())
-	claimed.Level = cmp.Or(claimed.Level, released.Level(claimed.LeaseMillis > 0, claimed.Visit > 0))
-	w.level.Store(int64(claimed.Level))
 	r := w.hold(ctx, claimed)
 	if r.Local != nil && len(r.Local.Ahead) > 0 {
 		r.watchAhead(ctx)
@@ -89,17 +73,13 @@ func (w *Worker) accept(ctx context.Context, claimed Assignment) *Run {
 func (w *Worker) hold(ctx context.Context, claimed Assignment) *Run {
 	r := &Run{Worker: w, Assignment: claimed, nextText: cluster.RandomID()}
 	r.Limited, r.cancel = context.WithCancelCause(ctx)
-	if r.Level >= LevelLeases {
-		w.leases.add(r.ID, r.cancel)
-	}
+	w.leases.add(r.ID, r.cancel)
 	return r
 }
 
 // Follow takes the next attempt from the answer to a commit.
 func (r *Run) Follow(ctx context.Context, next json.RawMessage) {
-	if r.Level >= LevelLeases {
-		r.next = r.acceptNext(ctx, next)
-	}
+	r.next = r.acceptNext(ctx, next)
 }
 
 func (w *Worker) acceptNext(ctx context.Context, next json.RawMessage) *Run {
@@ -140,9 +120,6 @@ func (r *Run) Log(ctx context.Context, level slog.Level, message string, more ..
 
 // MarkerSQL decodes the statements for local steps. A worker asks the cluster once.
 func (r *Run) MarkerSQL(ctx context.Context, into any) error {
-	if r.Level < LevelFields {
-		return json.Unmarshal(released.Markers, into)
-	}
 	r.asking.Lock()
 	defer r.asking.Unlock()
 	if r.markerSQL == nil {

@@ -8,20 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"triumvir.dev/triumvir/internal/cluster"
-	"triumvir.dev/triumvir/internal/released"
 	"triumvir.dev/triumvir/internal/tasks"
 )
 
-const (
-	// How often a worker repeats a warning.
-	warnEvery = 30 * time.Second
-	// For how long a worker sends the claims of 634e3262 after a replica has refused today's.
-	olderFor = time.Minute
-)
+// How often a worker repeats a warning.
+const warnEvery = 30 * time.Second
 
 // A Worker runs the attempts of one kind of sagas.
 type Worker struct {
@@ -31,13 +25,11 @@ type Worker struct {
 	Lease     time.Duration
 	ClaimWait time.Duration // for which a replica may hold the answer to a claim back
 	Body      []byte        // of a claim, without its own text
-	OlderBody []byte        // nil if the plan does not suit older replicas
 	RunsAhead bool          // whether it can go through local steps without a report
 	Idle      *Idle
 	Perform   func(context.Context, *Run)
 
 	running    context.Context // ends when it is to stop
-	level      atomic.Int64    // of its last attempt
 	leases     leases
 	hung       hung
 	markerSQL  json.RawMessage // once the cluster has handed it out
@@ -48,7 +40,6 @@ type Worker struct {
 	wasAccepted     bool
 	notice          string
 	noticed, warned time.Time
-	metOlder        time.Time
 }
 
 // Work serves the slots until ctx ends, or until the cluster refuses a worker that it has never accepted.
@@ -99,7 +90,7 @@ func (w *Worker) serve(ctx context.Context, mayLend bool) error {
 		r := w.accept(ctx, claimed)
 		for wasLent := false; r != nil; wasLent = true {
 			text, r = w.performAll(ctx, r), nil
-			if mayLend && w.level.Load() >= LevelAhead && w.running.Err() == nil && !w.hung.isFull() && (wasLent || w.Idle.wasMissed()) {
+			if mayLend && w.running.Err() == nil && !w.hung.isFull() && (wasLent || w.Idle.wasMissed()) {
 				r = w.lend(ctx, text)
 			}
 		}
@@ -120,32 +111,9 @@ func (w *Worker) performAll(ctx context.Context, r *Run) (text string) {
 
 func (w *Worker) claim(ctx context.Context, text string) (claimed Assignment, err error) {
 	path := fmt.Sprint("/v1/claims/", w.Kind, "?wait=", w.ClaimWait)
-	send := func(body []byte) error {
-		// Without patience: between two tries, a worker must see that it is to stop.
-		return w.Link.Fetch(ctx, &cluster.Exchange{Call: cluster.CallClaim, Path: path, Body: body}, &claimed)
-	}
-	w.mu.Lock()
-	isOlder := time.Since(w.metOlder) < olderFor
-	w.mu.Unlock()
-	if !isOlder {
-		err = send(fmt.Appendf(nil, `{%s`, w.claimFields(text)))
-		if isOlder = isTooNew(err); isOlder {
-			w.level.Store(0)
-		}
-		if isOlder && w.OlderBody == nil {
-			return claimed, cluster.Advise(err, "A plan with a WaitAny, a Join, a History, AtOnce or PerSecond "+cluster.NeedsLevelNine)
-		}
-		if isOlder {
-			w.mu.Lock()
-			w.metOlder = time.Now()
-			w.mu.Unlock()
-		}
-	}
-	if isOlder {
-		if err = send(w.OlderBody); isTooNew(err) {
-			err = cluster.Advise(err, "A plan with a Version, a Retry or a Local needs newer replicas")
-		}
-	}
+	// Without patience: between two tries, a worker must see that it is to stop.
+	e := &cluster.Exchange{Call: cluster.CallClaim, Path: path, Body: fmt.Appendf(nil, `{%s`, w.claimFields(text))}
+	err = w.Link.Fetch(ctx, e, &claimed)
 	if err == nil && claimed.ID != "" {
 		claimed.ID, err = cluster.CheckedID(claimed.ID)
 	}
@@ -154,7 +122,7 @@ func (w *Worker) claim(ctx context.Context, text string) (claimed Assignment, er
 
 // NextClaim returns the claim for a commit request, or nil.
 func (r *Run) NextClaim() []byte {
-	if r.Level < LevelLeases || r.running.Err() != nil || r.hung.isFull() {
+	if r.running.Err() != nil || r.hung.isFull() {
 		return nil
 	}
 	return r.claimIn(r.nextText)
@@ -165,9 +133,9 @@ func (w *Worker) claimIn(text string) []byte {
 	return fmt.Appendf(nil, `{"kind":"%s",%s`, w.Kind, w.claimFields(text))
 }
 
-// claimFields returns a claim without its first brace. Earlier replicas refuse the field ahead.
+// claimFields returns a claim without its first brace.
 func (w *Worker) claimFields(text string) []byte {
-	if w.RunsAhead && w.level.Load() >= LevelAhead {
+	if w.RunsAhead {
 		return fmt.Appendf(nil, `"claim":"%s","ahead":true,%s`, text, w.Body[1:])
 	}
 	return fmt.Appendf(nil, `"claim":"%s",%s`, text, w.Body[1:])
@@ -192,10 +160,4 @@ func (w *Worker) heed(ctx context.Context, notice string, err error) error {
 	}
 	w.wasAccepted = w.wasAccepted || err == nil
 	return nil
-}
-
-// isTooNew reports whether a replica has refused a field or a kind of step that it does not know.
-func isTooNew(err error) bool {
-	reason := cluster.ReasonOf(err)
-	return reason == released.UnknownField || reason == released.UnknownVariant
 }

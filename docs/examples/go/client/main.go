@@ -16,7 +16,7 @@ func main() {
 		log.Fatal(err)
 	}
 	orders, stock := triumvir.Wrap(ordersPool), triumvir.Wrap(stockPool)
-	client, err := triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders, "stock": stock}, Strict: true})
+	client, err := triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders, "stock": stock}})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -98,11 +98,11 @@ func (s *Rows) decode(f func(*pgtype.Map) error) error {
 	return s.fail(s.handle.Use(func(conn triumvir.Conn) error { return f(conn.(Session).Pgx.TypeMap()) }))
 }
 
-// fail keeps the first error. With a strict client, a row that cannot be decoded counts as a failure of its query.
+// fail keeps the first error. A row that cannot be decoded counts as a failure of its query.
 func (s *Rows) fail(err error) error {
 	if s.Failure == nil && err != nil {
 		s.Failure = err
-		branch.ReportIfStrict(s.ctx, err, func(ctx context.Context, statement string) {
+		branch.Report(s.ctx, err, func(ctx context.Context, statement string) {
 			_ = s.handle.Run(ctx, statement, func(context.Context, triumvir.Conn) error { return err })
 		})
 	}

@@ -1,4 +1,4 @@
-// Package pgxconn has the connections and results that registered and passed pools share.
+// Package pgxconn has the connections and results of a registered pool.
 package pgxconn
 
 import (
@@ -15,8 +15,8 @@ import (
 // Session implements triumvir.Conn.
 type Session struct {
 	Pgx    *pgx.Conn
-	Pooled interface{ Release() } // nil for a connection of the application
-	Outer  pgx.Tx                 // the transaction of a test, if the connection has one
+	Pooled interface{ Release() }
+	Outer  pgx.Tx // the transaction of a test, if the connection has one
 }
 
 // CheckOuter fails once the test has ended its transaction. A statement would then really commit.
@@ -87,7 +87,5 @@ func (s Session) Release(keep bool) {
 		defer cancel()
 		_ = s.Pgx.Close(ctx)
 	}
-	if s.Pooled != nil {
-		s.Pooled.Release()
-	}
+	s.Pooled.Release()
 }

@@ -27,7 +27,7 @@ func voidLabel(_ context.Context, a *triumvir.Attempt) error {
 }
 
 func main() {
-	ctx, client := context.Background(), must(triumvir.New(triumvir.Config{Strict: true}))
+	ctx, client := context.Background(), must(triumvir.New(triumvir.Config{}))
 	order, parcel := client.Saga("parcel-order"), client.Saga("parcel")
 
 	split := func(_ context.Context, a *triumvir.Attempt) (any, error) {

@@ -37,7 +37,7 @@ func removeParts(_ context.Context, a *triumvir.Attempt) error {
 }
 
 func main() {
-	ctx, video := context.Background(), must(triumvir.New(triumvir.Config{Strict: true})).Saga("video")
+	ctx, video := context.Background(), must(triumvir.New(triumvir.Config{})).Saga("video")
 	plan := triumvir.Plan{Steps: []triumvir.AnyStep{
 		triumvir.Call{Name: "encode", Do: encode, Undo: removeParts, Timeout: 2 * time.Second},
 	}}

@@ -51,7 +51,7 @@ func notify(_ context.Context, a *triumvir.Attempt) (any, error) {
 }
 
 func main() {
-	ctx, export := context.Background(), must(triumvir.New(triumvir.Config{Strict: true})).Saga("export")
+	ctx, export := context.Background(), must(triumvir.New(triumvir.Config{})).Saga("export")
 	plan := triumvir.Plan{Steps: []triumvir.AnyStep{
 		triumvir.Call{Name: "submit", Do: submit, Undo: cancelJob},
 		// After a day, the step is given up, and the job is cancelled.

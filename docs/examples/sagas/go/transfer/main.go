@@ -59,7 +59,7 @@ func main() {
 	}
 	north := triumvir.Wrap(must(triumvir.Open("pgx", "dbname=north")))
 	south := triumvir.Wrap(must(triumvir.Open("pgx", "dbname=south")))
-	client := must(triumvir.New(triumvir.Config{Databases: map[string]any{"north": north, "south": south}, Strict: true}))
+	client := must(triumvir.New(triumvir.Config{Databases: map[string]any{"north": north, "south": south}}))
 	ctx, transfers := context.Background(), client.Saga("transfer")
 	go func() { log.Fatal(transfers.Work(ctx, plan(north, south))) }()
 

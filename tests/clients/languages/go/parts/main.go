@@ -3,10 +3,11 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
+	"sync/atomic"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
@@ -15,20 +16,27 @@ import (
 )
 
 func main() {
-	db, err1 := triumvir.Open("pgx", "dbname=orders")
-	client, err2 := triumvir.New(triumvir.Config{Patience: time.Hour})
-	if err := errors.Join(err1, err2); err != nil {
+	pool, err := triumvir.Open("pgx", "dbname=orders")
+	if err != nil {
+		log.Fatal(err)
+	}
+	// The client asks for the trace context of each commit request, which follows the prepare.
+	var unprinted atomic.Pointer[string]
+	printID := func(context.Context, http.Header) {
+		if id := unprinted.Swap(nil); id != nil {
+			fmt.Println(*id)
+		}
+	}
+	orders := triumvir.Wrap(pool)
+	client, err := triumvir.New(triumvir.Config{Databases: map[string]any{"orders": orders}, Patience: time.Hour, Trace: printID})
+	if err != nil {
 		log.Fatal(err)
 	}
 	if err := client.Transact(context.Background(), func(ctx context.Context, t *triumvir.Transaction) error {
-		err := t.At(ctx, "orders", db, func(tx *sql.Tx) error {
-			_, err := tx.ExecContext(ctx, "insert into orders (txn) values ($1)", t.ID())
-			return err
-		})
-		if err != nil {
+		if _, err := orders.ExecContext(ctx, "insert into orders (txn) values ($1)", t.ID()); err != nil {
 			return err
 		}
-		fmt.Println(t.ID())
+		unprinted.Store(new(t.ID()))
 		return errors.Join(
 			t.Add("events", triumvir.Publish(triumvir.Message{To: "orders.created", Data: map[string]string{"item": "bücher"}})),
 			t.Add("payments", triumvir.Request(map[string]any{"account": "ann", "amount": 20})))

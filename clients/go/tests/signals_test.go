@@ -15,8 +15,7 @@ import (
 func adding(value any) triumvir.Signal { return triumvir.Signal{Name: "add", Value: value} }
 
 func codeOf(err error) string {
-	var refused *triumvir.RefusedError
-	if errors.As(err, &refused) {
+	if refused, is := errors.AsType[*triumvir.RefusedError](err); is {
 		return refused.Code
 	}
 	return ""
@@ -39,7 +38,7 @@ func (w world) queued(saga *triumvir.SagaHandle, count int) (values []string) {
 }
 
 func TestAStepHandlesTheRefusalOfItsSignal(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		var codes diary
 		kind, waiting := w.receiver()
 		ended, large := w.start(kind, "ended"), adding(strings.Repeat("x", 16_000))
@@ -68,7 +67,7 @@ func TestAStepHandlesTheRefusalOfItsSignal(t *testing.T) {
 }
 
 func TestASignalStartsASuccessor(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		var keys diary
 		var mayUndo atomic.Bool
 		note := choosing("note", func(a *Attempt) error { keys.note(a.Key()); return nil })
@@ -110,7 +109,7 @@ func TestASignalStartsASuccessor(t *testing.T) {
 }
 
 func TestTheSignalsOfSignalOrStartThatAreLeftMoveToASuccessor(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		cart, _ := w.receiver()
 		saga := cart.Handle("1")
 		add := func(n int) triumvir.Signal { return triumvir.Signal{Name: "add", Value: n, ID: strconv.Itoa(n)} }
@@ -145,36 +144,25 @@ func TestTheSignalsOfSignalOrStartThatAreLeftMoveToASuccessor(t *testing.T) {
 }
 
 func TestAStepIsRetriedIfTheSagaHasEndedSinceItsSignal(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		_, waiting := w.receiver()
 		send := triumvir.Step{Name: "send", Do: func(ctx Context, a *Attempt) (any, error) {
 			if err := a.Signal(ctx, waiting, adding(nil)); err != nil {
 				return []any{a.Failures(), codeOf(err)}, nil
 			}
-			return nil, errorOf(waiting.Cancel(ctx))
+			return nil, errorOf(waiting.Cancel(triumvir.Independent(ctx)))
 		}}
 		equal(t, compact(w.reaches(w.start(w.kind(send), "1"), "done").Results["send"]), `[1,"TV0064"]`)
 		equal(t, len(w.queued(waiting, 0)), 0)
 	})
 }
 
-// strict returns the same world with a strict client.
-func (w world) strict() world {
-	config := w.config()
-	if config.Strict = true; w.fake != nil {
-		config.Replicas, config.Transport = nil, w.fake
-	}
-	s := *w.shop
-	s.Client = must(triumvir.New(config))
-	w.t.Cleanup(s.Close)
-	return world{&s, w.ctx, w.fake}
-}
-
-func TestAStrictClientSendsNothingPastItsTransaction(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, lax world) {
-		w := lax.strict()
+func TestNothingIsSentPastItsTransaction(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		name := newKind()
-		kind, laxKind := w.Client.Saga(name), lax.Client.Saga(name)
+		kind := w.Saga(name)
+		// A client that cannot send anything.
+		other := throughGateway(t, triumvir.Config{}, nil).Saga(name)
 		work(t, kind, triumvir.Plan{Steps: steps(triumvir.Wait{Name: "gate"}, triumvir.WaitAny{Name: "next", Signals: []string{"add"}})})
 		saga := w.start(kind, "1")
 		w.reaches(saga, "waiting")
@@ -185,9 +173,8 @@ func TestAStrictClientSendsNothingPastItsTransaction(t *testing.T) {
 			"Transaction.SignalOrStart": func(ctx Context, k *triumvir.Saga) error { return errorOf(k.SignalOrStart(ctx, "1", adding(0), nil)) },
 			"OnCommit":                  func(ctx Context, k *triumvir.Saga) error { return errorOf(k.Handle("1").Cancel(ctx)) },
 		} {
-			// It is enough that one of the two clients is strict.
-			for client, k := range map[*triumvir.Client]*triumvir.Saga{w.Client: laxKind, lax.Client: kind} {
-				fails(t, client.Transact(w.ctx, func(ctx Context, _ *Transaction) error {
+			for _, k := range []*triumvir.Saga{kind, other} {
+				fails(t, w.Transact(w.ctx, func(ctx Context, _ *Transaction) error {
 					fails(t, send(ctx, k), triumvir.ErrNotPrepared, advice+".*Independent")
 					return nil
 				}), triumvir.ErrNotPrepared, "went on.*"+advice)
@@ -209,24 +196,18 @@ func TestAStrictClientSendsNothingPastItsTransaction(t *testing.T) {
 	})
 }
 
-func TestAStrictClientSendsAtOnceWhereThatIsMeant(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, lax world) {
-		w := lax.strict()
+func TestASignalIsSentAtOnceWhereThatIsMeant(t *testing.T) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		kind, saga := w.receiver()
-		_, laxSaga := lax.receiver()
-		fails(t, lax.Transact(w.ctx, func(ctx Context, _ *Transaction) error {
-			return cmp.Or(errorOf(laxSaga.Send(ctx, adding(0))), errOutOfStock)
-		}), errOutOfStock, "")
-		equal(t, w.queued(laxSaga, 1), []string{"0"})
-
+		_, other := w.receiver()
 		ok(t, w.Transact(w.ctx, func(ctx Context, txn *Transaction) error {
 			return cmp.Or(
 				errorOf(kind.SignalOrStart(triumvir.Independent(ctx), "waiting", adding(1), nil)),
 				txn.Signal(ctx, saga, adding(2)),
-				txn.OnCommit(func() { must(saga.Send(ctx, adding(3))); must(laxSaga.Cancel(ctx)) }),
+				txn.OnCommit(func() { must(saga.Send(ctx, adding(3))); must(other.Cancel(ctx)) }),
 			)
 		}))
-		w.reaches(laxSaga, "undone")
+		w.reaches(other, "undone")
 		careless := triumvir.Step{Name: "careless", Retry: hasty, Do: func(ctx Context, a *Attempt) (any, error) {
 			if a.Failures() == 0 {
 				fails(t, errorOf(saga.Send(ctx, adding(0))), triumvir.ErrNotPrepared, "Transaction.Signal")

@@ -8,7 +8,7 @@ import (
 )
 
 func TestSchedules(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		var seen diary
 		name := newKind()
 		report := w.Saga(name)
@@ -21,16 +21,11 @@ func TestSchedules(t *testing.T) {
 		ok(t, report.Schedule(w.ctx, often))
 		ok(t, report.Schedule(w.ctx, often))
 		all := must(report.Schedules(w.ctx))
-		overlap := map[bool]triumvir.Overlap{true: triumvir.OverlapAllow}[w.fake == nil]
 		equal(t, all, []triumvir.ScheduleDescription{
-			{Name: name + "/often", Cron: often.Cron, Zone: often.Zone, Input: []byte(`"pdf"`), NextMillis: all[0].NextMillis, Overlap: overlap},
+			{Name: name + "/often", Cron: often.Cron, Zone: often.Zone, Input: []byte(`"pdf"`), NextMillis: all[0].NextMillis, Overlap: triumvir.OverlapAllow},
 		})
-		if w.fake != nil {
-			w.fake.Fire(name, "often")
-		} else {
-			equal(t, all[0].NextMillis > 0, true)
-			fails(t, report.Schedule(w.ctx, triumvir.Schedule{Name: "wrong", Cron: "often"}), triumvir.ErrRefused, "")
-		}
+		equal(t, all[0].NextMillis > 0, true)
+		fails(t, report.Schedule(w.ctx, triumvir.Schedule{Name: "wrong", Cron: "often"}), triumvir.ErrRefused, "")
 		until(t, "a saga has run", func() bool { return len(seen.all()) > 0 })
 		contains(t, seen.all()[0], `^often@\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\+09:00 pdf$`)
 		ok(t, report.Unschedule(w.ctx, "often"))
@@ -41,7 +36,7 @@ func TestSchedules(t *testing.T) {
 }
 
 func TestHistory(t *testing.T) {
-	inBothWorldsOnce(t, func(t *testing.T, w world) {
+	inBothWorlds(t, func(t *testing.T, w world) {
 		archive, order, ended := newKind(), w.Saga(newKind()), make(chan triumvir.SagaHistory, 10)
 		work(t, w.Saga(archive), triumvir.Plan{Steps: steps(choosing("store", func(a *Attempt) error {
 			var history triumvir.SagaHistory

@@ -1,1 +1,0 @@
-../tests-without-servers/shared_outbox_test.go

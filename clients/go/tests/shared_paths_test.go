@@ -1,1 +1,0 @@
-../tests-without-servers/shared_paths_test.go

@@ -1,1 +1,0 @@
-../tests-without-servers/shared_schedules_test.go
