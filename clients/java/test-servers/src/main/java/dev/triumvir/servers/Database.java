@@ -1,5 +1,6 @@
 package dev.triumvir.servers;
 
+import dev.triumvir.junit.internal.Scratch;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.ResultSet;
@@ -17,6 +18,10 @@ import javax.transaction.xa.Xid;
 public abstract class Database extends Server {
     Database(String name) {
         super(name);
+    }
+
+    Database(String name, Scratch scratch) {
+        super(name, scratch);
     }
 
     /** Returns the JDBC URL of a database, without user and password. */

@@ -1,5 +1,7 @@
 package dev.triumvir.servers;
 
+import dev.triumvir.junit.internal.Scratch;
+import java.nio.file.Path;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
@@ -11,13 +13,22 @@ public final class MariaDb extends Database {
     private final List<String> options;
 
     private MariaDb(List<String> options) {
-        super("mariadb");
+        this(options, new Scratch("mariadb"));
+    }
+
+    private MariaDb(List<String> options, Scratch scratch) {
+        super("mariadb", scratch);
         this.options = new ArrayList<>(options);
     }
 
     /** Starts a server with more options, such as {@code --innodb-lock-wait-timeout=5}. */
     public static MariaDb start(String... options) {
         return started(new MariaDb(List.of(options)));
+    }
+
+    /** The same in /var/tmp. In /dev/shm, the redo log is shared memory, of which a kill loses nothing. */
+    public static MariaDb startOnDisk(String... options) {
+        return started(new MariaDb(List.of(options), new Scratch("mariadb", Path.of("/var/tmp"))));
     }
 
     /** Starts a Galera cluster with one member. It needs Debian's package galera-4. */

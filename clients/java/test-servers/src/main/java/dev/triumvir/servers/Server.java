@@ -18,8 +18,12 @@ public abstract class Server implements AutoCloseable {
     private volatile Child child;
 
     Server(String name) {
+        this(name, new Scratch(name));
+    }
+
+    Server(String name, Scratch scratch) {
         this.name = name;
-        this.scratch = new Scratch(name);
+        this.scratch = scratch;
     }
 
     /** Installs and starts a server, and returns it. */

@@ -17,9 +17,12 @@ public final class Scratch implements AutoCloseable {
 
     /** Creates a directory whose name contains {@code name}, below TMPDIR if that is set. */
     public Scratch(String name) {
+        this(name, temporary());
+    }
+
+    /** Creates it below {@code parent}. */
+    public Scratch(String name, Path parent) {
         try {
-            String named = System.getenv().getOrDefault("TMPDIR", "");
-            Path parent = Path.of(named.isEmpty() ? System.getProperty("java.io.tmpdir") : named);
             path = Files.createTempDirectory(parent.toAbsolutePath(), "triumvir-" + name + "-");
             guard = new ProcessBuilder("sh", "-c", GUARD, path.toString())
                     .redirectErrorStream(true)
@@ -28,6 +31,11 @@ public final class Scratch implements AutoCloseable {
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
+    }
+
+    private static Path temporary() {
+        String named = System.getenv().getOrDefault("TMPDIR", "");
+        return Path.of(named.isEmpty() ? System.getProperty("java.io.tmpdir") : named);
     }
 
     /** Returns the directory. */

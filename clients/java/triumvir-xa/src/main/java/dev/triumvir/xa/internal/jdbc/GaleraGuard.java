@@ -1,5 +1,6 @@
 package dev.triumvir.xa.internal.jdbc;
 
+import dev.triumvir.xa.internal.link.BranchId;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.support.Proxies;
 import java.lang.reflect.Method;
@@ -29,6 +30,8 @@ final class GaleraGuard extends Guard {
     private volatile boolean hadAutoCommit;
     /** The last error at which the server may have rolled back by itself, or null. */
     private volatile SQLException conflict;
+
+    private volatile boolean hasDrawn;
 
     GaleraGuard(Connection handle, boolean mayReconnect) {
         super(mayReconnect);
@@ -78,6 +81,31 @@ final class GaleraGuard extends Guard {
     @Override
     String endings() {
         return "COMMIT, ROLLBACK or a statement that commits";
+    }
+
+    @Override
+    boolean watches(String sql) {
+        return super.watches(sql) || Sequences.mayDraw(sql);
+    }
+
+    @Override
+    void started(BranchId branch) {
+        super.started(branch);
+        hasDrawn = false;
+    }
+
+    @Override
+    void before(String sql) {
+        if (Sequences.mayDraw(sql)) {
+            hasDrawn = true;
+        }
+    }
+
+    /** Whether the branch may have drawn from a sequence since the last call. */
+    boolean takeDraw() {
+        boolean result = hasDrawn;
+        hasDrawn = false;
+        return result;
     }
 
     @Override

@@ -31,8 +31,8 @@ class Guard {
         return false;
     }
 
-    /** Whether the driver may replace a lost connection. Then statements are proxies, for {@link #losesBranch}. */
-    final boolean mayReconnect() {
+    /** Whether this prepared statement needs a proxy. All do for {@link #losesBranch}, if the driver may reconnect. */
+    boolean watches(String sql) {
         return mayReconnect;
     }
 

@@ -208,7 +208,8 @@ final class Handle {
             }
             boolean isUnwrap = name.equals("unwrap");
             // The application may cast the others to the driver's classes.
-            boolean isWatched = name.equals("createStatement") || (name.startsWith("prepare") && guard.mayReconnect());
+            boolean isWatched = name.equals("createStatement")
+                    || (name.startsWith("prepare") && guard.watches(String.valueOf(arguments[0])));
             if (!guard.isNeeded() && !isWatched) {
                 return result;
             }

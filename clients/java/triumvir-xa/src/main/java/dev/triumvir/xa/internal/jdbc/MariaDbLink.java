@@ -301,7 +301,9 @@ final class MariaDbLink extends SqlLink {
     @Override
     public Receipt receipt(boolean isOnePhase) throws SQLException {
         Receipt receipt = semiSync.receipt(handle);
-        return limit -> receipt.isDurable(limit) && !hasReconnected();
+        // Only a branch that is one of several can give its number to another resource.
+        Receipt draws = !isOnePhase && galera.takeDraw() ? Sequences.receipt(handle) : Receipt.NONE;
+        return limit -> receipt.isDurable(limit) && draws.isDurable(limit) && !hasReconnected();
     }
 
     @Override
