@@ -17,8 +17,7 @@ import java.util.stream.Stream;
  *
  * <p>{@link #goTo}, {@link #end}, {@link #wakeAfter}, {@link #wakeAt} and {@code startChild} take effect only if the
  * attempt commits. They throw {@code IllegalArgumentException} for a wrong value, which makes the saga stuck, and
- * {@code IllegalStateException} in a compensation or below feature level 9. The attempt then fails, even if you catch
- * the exception.
+ * {@code IllegalStateException} in a compensation. The attempt then fails, even if you catch the exception.
  */
 public final class Attempt {
     /** For the input of a saga and the results of its steps together. */
@@ -40,7 +39,7 @@ public final class Attempt {
         isLocal = code.isLocal();
         claimed = run.claimed;
         choice = new Choice(run, plan.steps(), isCall);
-        now = claimed.number("now_millis") > 0 ? Instant.ofEpochMilli(claimed.number("now_millis")) : Instant.now();
+        now = Instant.ofEpochMilli(claimed.number("now_millis"));
     }
 
     /** The business key with which the saga was started. */
@@ -61,10 +60,10 @@ public final class Attempt {
 
     /** How often the saga has come to this step, from 1. In a compensation, the visit that it undoes. */
     public long visit() {
-        return Math.max(1, claimed.number("visit"));
+        return claimed.number("visit");
     }
 
-    /** The cluster's time at the beginning of this attempt. Below feature level 9, it is that of this machine. */
+    /** The cluster's time at the beginning of this attempt. */
     public Instant now() {
         return now;
     }
@@ -77,13 +76,11 @@ public final class Attempt {
     /**
      * In a compensation, the {@link #idempotencyKey} that its step had.
      *
-     * @throws IllegalStateException outside a compensation, or if the cluster is too old to tell it
+     * @throws IllegalStateException outside a compensation
      */
     public String stepKey() {
         return claimed.optionalText("step_key")
-                .orElseThrow(() -> new IllegalStateException(claimed.is("undo", true)
-                        ? "the cluster is too old to tell the key of the step"
-                        : "only a compensation has a stepKey: use idempotencyKey"));
+                .orElseThrow(() -> new IllegalStateException("only a compensation has a stepKey: use idempotencyKey"));
     }
 
     /**
@@ -201,7 +198,7 @@ public final class Attempt {
      * if that is shorter. One that does not reach the cluster is no error.
      *
      * @throws AttemptStoppedException if the attempt was taken back, the saga is to be undone, or the worker is stopping
-     * @throws IllegalStateException outside a call and its compensation, or below feature level 9
+     * @throws IllegalStateException outside a call and its compensation
      */
     public void heartbeat() {
         beat(Map.of());
@@ -219,7 +216,6 @@ public final class Attempt {
         if (!isCall) {
             throw new IllegalStateException("only a call can send a heartbeat, because a transaction holds locks");
         }
-        run.checkVisits("heartbeat");
         run.heartbeats.beat(fields);
     }
 
@@ -239,10 +235,8 @@ public final class Attempt {
         }
         var others = new LinkedHashMap<Object, Object>(claimed.object("results").fields());
         others.remove(claimed.text("step"));
-        if (run.hasLevel12()) {
-            // A step that this worker lacks may be a wait. A local step counts it, because it commits before it asks.
-            others.keySet().removeIf(step -> !plan.code().containsKey(step) && (!isLocal || plan.isWait(step)));
-        }
+        // A step that this worker lacks may be a wait. A local step counts it, because it commits before it asks.
+        others.keySet().removeIf(step -> !plan.code().containsKey(step) && (!isLocal || plan.isWait(step)));
         int taken = Stream.concat(Stream.of(input()), others.values().stream())
                 .filter(Objects::nonNull)
                 .mapToInt(Json::leastBytes)

@@ -2,7 +2,6 @@ package dev.triumvir.xa;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import dev.triumvir.xa.internal.cluster.Released;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.link.Failures;
 import dev.triumvir.xa.internal.saga.Run;
@@ -60,9 +59,7 @@ record AttemptFailure(Throwable caught) {
         if (run.heartbeats.isCancelled()) {
             return Optional.of(Map.of("after_millis", 0));
         }
-        return run.hasVisit() && error() instanceof LaterException later
-                ? Optional.of(later.fields())
-                : Optional.empty();
+        return error() instanceof LaterException later ? Optional.of(later.fields()) : Optional.empty();
     }
 
     String reason() {
@@ -87,22 +84,15 @@ record AttemptFailure(Throwable caught) {
             return Map.of("step", Map.of("refused", reason()));
         }
         Throwable error = error();
-        if (error instanceof LaterException) {
-            return Map.of("step", Map.of("error", "LaterException" + Run.NEEDS_VISITS));
-        }
         String why = (error instanceof BadResult ? "" : error.getClass().getSimpleName() + ": ") + reason();
         // A pool that cannot enlist its connection does not say why.
         String mistake = run.transaction().flatMap(Transaction::mistake).orElse("");
         if (!why.contains(mistake) && !mistake.contains(reason())) {
             why += " (" + wellFormed(mistake) + ")";
         }
-        if (!run.hasLease()) {
-            return Map.of("step", Map.of("error", why));
-        }
         String traceback = wellFormed(Log.trace(error));
         if (Failures.anyCause(caught, cause -> cause instanceof BadResult bad && bad.tookEffect)) {
-            Object step = run.hasLevel11() ? Map.of("took_effect", reason()) : Released.tookEffectStep(reason());
-            return Map.of("step", step, "traceback", traceback);
+            return Map.of("step", Map.of("took_effect", reason()), "traceback", traceback);
         }
         boolean isFatal = Failures.anyCause(caught, cause -> cause instanceof BadResult)
                 || (run.claimed.number("failures") >= UNIQUE_VIOLATIONS_RETRIED && Failures.isUniqueViolation(caught));

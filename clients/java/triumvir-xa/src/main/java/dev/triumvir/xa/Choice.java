@@ -100,7 +100,6 @@ final class Choice {
             if (run.claimed.is("undo", true)) {
                 throw new IllegalStateException("a compensation cannot call " + method);
             }
-            run.checkVisits(method);
             change.run();
         } catch (IllegalArgumentException e) {
             throw remember(new BadResult(method + ": " + e.getMessage(), isCall));

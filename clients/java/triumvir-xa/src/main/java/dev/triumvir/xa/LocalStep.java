@@ -35,7 +35,7 @@ final class LocalStep {
         Coordinator coordinator = runner.triumvir().coordinator();
         table = coordinator.outerTransaction().isPresent()
                 ? markers.inMemory(run.claimed.text("key"))
-                : markers.of(run.claimed, () -> coordinator.sagaCalls.markers(run.hasLevel11()));
+                : markers.of(run.claimed, coordinator.sagaCalls::markers);
     }
 
     /** Returns the report that the database has committed, by this attempt or another one, or throws the failure. */
@@ -59,7 +59,6 @@ final class LocalStep {
         if (!value.startsWith(CHOICE)) {
             report.put("result", Json.parseValue(value));
         } else if (Json.parseValue(value.substring(CHOICE.length())) instanceof Map<?, ?> fields) {
-            run.checkVisits("the choice in the step's marker");
             fields.forEach((name, field) -> report.put((String) name, field));
         } else {
             throw new IOException("the choice in the step's marker is no JSON object");

@@ -183,7 +183,7 @@ public final class Outbox {
         signal(kind, key, Signal.of(wait, value));
     }
 
-    /** Sends a signal that can have an id, and can start its saga. Both need feature level 9. */
+    /** Sends a signal that can have an id, and can start its saga. */
     public void signal(String kind, String key, Signal signal) {
         writeForSaga(kind, key, "signal", signal.fields(), "value");
     }

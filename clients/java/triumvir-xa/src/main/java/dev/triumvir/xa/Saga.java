@@ -105,12 +105,8 @@ public final class Saga {
         body.putIfAbsent("id", UUID.randomUUID().toString());
         if (signal.isTransactional()) {
             return signalIn(triumvir.current(), key, body);
-        } else if (body.containsKey("start")) {
-            return new SagaStatus(calls.change("POST", path(key) + "/signals", body));
         }
-        // Older clusters have only this form, and ignore the id.
-        String path = path(key) + "/signals/" + body.get("name") + "?id=" + SagaCalls.encode((String) body.get("id"));
-        return new SagaStatus(calls.change("POST", path, body.get("value")));
+        return new SagaStatus(calls.change("POST", path(key) + "/signals", body));
     }
 
     private SagaStatus signalIn(Transaction transaction, String key, Map<String, Object> body) {
@@ -152,7 +148,7 @@ public final class Saga {
 
     /**
      * Finds the sagas whose keys begin with a prefix, which may be empty. The newest is the first, and those that have
-     * ended are included. It needs feature level 12.
+     * ended are included.
      *
      * @param limit how many it returns at most, from 1 to 1,000
      */
@@ -236,7 +232,7 @@ public final class Saga {
         calls.schedules("PUT", scheduleName(name), body);
     }
 
-    /** Lets a schedule start no sagas until {@link #resumeSchedule}, even if it is declared again. It needs feature level 12. */
+    /** Lets a schedule start no sagas until {@link #resumeSchedule}, even if it is declared again. */
     public void pauseSchedule(String name) {
         calls.schedules("POST", scheduleName(name) + "/pause", Map.of());
     }

@@ -1,7 +1,6 @@
 package dev.triumvir.xa;
 
 import dev.triumvir.xa.internal.cluster.Json;
-import dev.triumvir.xa.internal.cluster.Released;
 import java.time.Instant;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -105,7 +104,7 @@ public final class SagaStatus {
         return saga.positive("started_millis").map(Instant::ofEpochMilli);
     }
 
-    /** What has become of the last cancel. Empty if there was none, and below feature level 12. */
+    /** What has become of the last cancel. Empty if there was none. */
     public Optional<Cancel> cancel() {
         return saga.constant("cancel", Cancel.UNKNOWN);
     }
@@ -174,7 +173,7 @@ public final class SagaStatus {
 
     /** Whether it is stuck at a step that has taken effect, because the cluster has refused the step's result. */
     public boolean tookEffect() {
-        return Released.tookEffect(saga);
+        return saga.is("took_effect", true);
     }
 
     /** The version of its plan, if that has one. */

@@ -35,14 +35,14 @@ public final class ScheduleOptions {
         return with("input", Parts.value(input));
     }
 
-    /** Without this option, a schedule keeps its policy, and a new one allows overlap. It needs feature level 12. */
+    /** Without this option, a schedule keeps its policy, and a new one allows overlap. */
     public ScheduleOptions withOverlap(Schedule.Overlap overlap) {
         return with("overlap", overlap.name().toLowerCase(Locale.ROOT));
     }
 
     /**
      * Leaves out a time whose saga would start later than this, which is a second at least. Without this option there
-     * is no limit, but a schedule keeps its limit if {@link #withOverlap} is missing, too. It needs feature level 12.
+     * is no limit, but a schedule keeps its limit if {@link #withOverlap} is missing, too.
      */
     public ScheduleOptions withCatchUp(Duration limit) {
         return with("catch_up_millis", limit.toMillis());

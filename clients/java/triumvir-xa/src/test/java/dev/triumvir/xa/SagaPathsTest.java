@@ -1,6 +1,5 @@
 package dev.triumvir.xa;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -8,11 +7,9 @@ import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.SagaStatus.Child;
 import dev.triumvir.xa.SagaStatus.ChildState;
 import dev.triumvir.xa.SagaStatus.State;
-import dev.triumvir.xa.internal.cluster.Json;
 import java.io.IOException;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -234,40 +231,6 @@ class SagaPathsTest extends SagaScenario {
                 .call("ship", REFUSE));
 
         assertThat(run(saga, "1").failed()).anyMatch(one -> one.error().contains("a compensation cannot call goTo"));
-    }
-
-    @Test
-    void anOlderClusterGetsNoNewField() throws Exception {
-        Gateway gateway = gateway();
-        gateway.on(kind(), request -> {
-            var fields = new HashMap<>(Json.parse(gateway.forward(request).body().getBytes(UTF_8)).fields());
-            fields.keySet().removeAll(List.of("visit", "now_millis", "feature_level"));
-            return new Gateway.Answer(200, new String(Json.write(fields), UTF_8));
-        });
-        Map<String, Saga.Action> features = Map.of(
-                "goTo", attempt -> attempt.goTo("only"),
-                "end", Attempt::end,
-                "wakeAfter", attempt -> attempt.wakeAfter(SOON),
-                "wakeAt", attempt -> attempt.wakeAt(attempt.now()),
-                "startChild", attempt -> attempt.startChild("child", "1", null),
-                "heartbeat", Attempt::heartbeat,
-                "LaterException", attempt -> {
-                    throw new LaterException(SOON);
-                });
-        Saga saga = work(declare(gateway).call("only", attempt -> {
-            if (attempt.failures() == 0) {
-                features.get(attempt.sagaKey()).run(attempt);
-            }
-            attempt.setResult(attempt.visit());
-        }));
-        features.keySet().forEach(key -> saga.start(key, null));
-
-        for (String key : features.keySet()) {
-            SagaStatus end = saga.await(key, LONG);
-            assertThat(end.failed().get(0).error()).contains(key + " needs a cluster with feature level 9");
-            assertThat(end.results()).containsEntry("only", 1);
-        }
-        assertThat(gateway.requests("heartbeat")).noneMatch(one -> one.path().startsWith("/v1/claims/"));
     }
 
     private static void startChildren(Attempt attempt, int count, Object input) {

@@ -1,15 +1,12 @@
 package dev.triumvir.xa;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.xa.SagaStatus.State;
-import dev.triumvir.xa.internal.cluster.Json;
 import java.io.IOException;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -18,7 +15,6 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.logging.Level;
 import java.util.logging.LogRecord;
 import org.junit.jupiter.api.Test;
@@ -251,33 +247,5 @@ class SagaWorkersTest extends SagaScenario {
                     .contains("SagaWorkersTest.java:", "Caused by: java.sql.SQLException")
                     .doesNotContain("hunter2");
         });
-    }
-
-    @Test
-    void oldReplicasGetOnlyWhatTheyKnow() throws Exception {
-        Gateway gateway = gateway();
-        var refused = new AtomicInteger();
-        gateway.on(kind(), request -> {
-            if (body(request).fields().keySet().stream().allMatch("steps"::equals)) {
-                var fields = new HashMap<>(Json.parse(gateway.forward(request).body().getBytes(UTF_8)).fields());
-                fields.keySet().removeAll(List.of("visit", "feature_level"));
-                return new Gateway.Answer(200, new String(Json.write(fields), UTF_8));
-            }
-            refused.incrementAndGet();
-            return new Gateway.Answer(400, """
-                    {"code": "TV0040", "detail": "unknown field `worker`", "applied": "not-applied", "retry": "no"}""");
-        });
-        work(declare(gateway)
-                .threads(1)
-                .call("a", attempt -> attempt.setResult(attempt.failures() == 0 ? new Object() : 1))
-                .call("b", NOTHING));
-
-        assertThat(run(client, "1").state()).isEqualTo(State.DONE);
-        assertThat(refused.get()).isBetween(1, gateway.requests(kind()).size() / 3);
-        assertThat(gateway.requests(kind())).noneMatch(one -> one.body().contains("null"));
-        assertThat(gateway.requests("commit")).noneMatch(one -> one.body().contains("next"));
-        Json abort = body(gateway.requests("abort").get(0));
-        assertThat(abort.fields()).hasSize(1);
-        assertThat(abort.object("step").text("error")).contains("no JSON value");
     }
 }

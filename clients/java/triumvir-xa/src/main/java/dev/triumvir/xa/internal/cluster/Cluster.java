@@ -35,7 +35,7 @@ public final class Cluster {
     public record Decision(
             Outcome outcome, String message, boolean isTransient, boolean isMalformed, Json next, String reason) {
         Decision because(Json problem) {
-            return new Decision(outcome, message, isTransient, isMalformed, next, Released.reason(problem));
+            return new Decision(outcome, message, isTransient, isMalformed, next, problem.optionalText("reason").orElse(null));
         }
 
         /** The error for a transaction that is not known to be committed. Its message begins with the prefix. */
@@ -222,7 +222,7 @@ public final class Cluster {
         call(resource, "resolve", Map.of("ids", List.of(), "decide", false, "scan", scan), "verdicts");
     }
 
-    /** Tells operators and adapters whose resource this is, and where. Earlier replicas refuse that, which is harmless. */
+    /** Tells operators and adapters whose resource this is, and where. */
     public void introduce(String resource, String server, Optional<String> identity) {
         var body = new HashMap<String, Object>();
         body.put("application", Log.clean(settings.applicationName()));

@@ -24,7 +24,6 @@ public final class SagaCalls {
 
     static final String MALFORMED = "TV0012";
 
-    private static final String TOO_OLD = "this call needs a higher feature level than the cluster has: ";
     private static final String DENIED = "TV0053";
     private static final Set<String> NOT_TAKEN = Set.of(UNKNOWN_SAGA, "TV0064", "TV0065");
     private static final Pattern WORD = Pattern.compile("\\w[\\w.-]{0,63}");
@@ -100,7 +99,7 @@ public final class SagaCalls {
     /** One page of the sagas that this query selects. */
     public List<Json> list(String query) {
         var exchange = new Exchange(replicas, "/v1/sagas?" + query, null, "sagas", null);
-        return sendWithOptions(exchange, false).objects("sagas");
+        return send(exchange, false, () -> false).objects("sagas");
     }
 
     /** Returns the saga at its end, or after so long, or after one poll. */
@@ -128,30 +127,18 @@ public final class SagaCalls {
         return send(exchange, timeout, false, isCancelled);
     }
 
-    /** The SQL of local steps, by the database's product. It asks the cluster once, if that hands it out. */
-    public Json markers(boolean isHandedOut) {
-        if (isHandedOut && markers == null) {
+    /** The SQL of local steps, by the database's product. It asks the cluster once. */
+    public Json markers() {
+        if (markers == null) {
             markers = send(new Exchange(replicas, "/v1/markers", null, "postgres", null), false, () -> false);
         }
-        return isHandedOut ? markers : Released.markers();
+        return markers;
     }
 
     /** A request about {@code KIND} or {@code KIND/NAME}. Returns all schedules of that kind. */
     public List<Json> schedules(String method, String name, Object body) {
         var exchange = new Exchange(replicas, method, "/v1/schedules/" + name, body, "schedules", null);
-        return sendWithOptions(exchange, !method.equals("GET")).objects("schedules");
-    }
-
-    /** For a request with fields that an older cluster refuses. */
-    private Json sendWithOptions(Exchange exchange, boolean isChange) {
-        try {
-            return send(exchange, isChange, () -> false);
-        } catch (SagaException e) {
-            if (e.isInDoubt() || !e.reason().orElse("").equals("unknown-field")) {
-                throw e;
-            }
-            throw new SagaException(TOO_OLD + e.getMessage(), e.code().orElse(null), "feature-level", false);
-        }
+        return send(exchange, !method.equals("GET"), () -> false).objects("schedules");
     }
 
     private Json send(Exchange exchange, boolean isChange, BooleanSupplier isCancelled) {
@@ -167,11 +154,9 @@ public final class SagaCalls {
         }
         Json document = response.document();
         if (response.status() != 200) {
-            String reason = Released.reason(document);
-            boolean isTooOld = "unknown-path".equals(reason);
-            String hint = isTooOld ? TOO_OLD : "";
+            String reason = document.optionalText("reason").orElse(null);
             throw new SagaException(
-                    hint + Exchange.explain(document), document.text("code"), reason, isChange && exchange.isInDoubt());
+                    Exchange.explain(document), document.text("code"), reason, isChange && exchange.isInDoubt());
         }
         return document;
     }

@@ -20,7 +20,6 @@ import java.util.function.BooleanSupplier;
 /** Asks the cluster for the attempts of one kind of saga. */
 final class Claims {
     private static final int WORKER_BYTES_MAX = 128;
-    private static final Duration OLD_CLAIMS_FOR = Duration.ofMinutes(1);
     private static final Duration NOTICE_INTERVAL = Duration.ofSeconds(30);
 
     private final SagaCalls calls;
@@ -31,7 +30,6 @@ final class Claims {
     /** The code with which claims fail, so that it is logged once. */
     private final AtomicReference<String> failure = new AtomicReference<>();
 
-    private volatile long oldClaimsUntil = System.nanoTime();
     private String notice = "";
     private long quietUntil = System.nanoTime();
 
@@ -53,7 +51,7 @@ final class Claims {
         boolean wasFailing = failure.get() != null;
         Json answer;
         try {
-            answer = ask(text, isStopped);
+            answer = calls.claim(kind, body(text), isStopped);
         } catch (SagaException e) {
             String code = e.code().orElse("");
             if (!code.equals(failure.getAndSet(code)) && !isStopped.getAsBoolean()) {
@@ -73,39 +71,6 @@ final class Claims {
         Map<Object, Object> next = body(text);
         next.put("kind", kind);
         return next;
-    }
-
-    private Json ask(String text, BooleanSupplier isStopped) {
-        if (System.nanoTime() - oldClaimsUntil < 0) {
-            return calls.claim(kind, plan, isStopped);
-        }
-        try {
-            return calls.claim(kind, body(text), isStopped);
-        } catch (SagaException e) {
-            // Replicas from before the leases take only the plan.
-            if (!hasUnknownField(e)) {
-                throw e;
-            }
-            Json answer = askWithPlan(isStopped);
-            oldClaimsUntil = System.nanoTime() + OLD_CLAIMS_FOR.toNanos();
-            return answer;
-        }
-    }
-
-    private Json askWithPlan(BooleanSupplier isStopped) {
-        try {
-            return calls.claim(kind, plan, isStopped);
-        } catch (SagaException e) {
-            if (!hasUnknownField(e)) {
-                throw e;
-            }
-            String why = "the plan needs a higher feature level than the cluster has: " + e.getMessage();
-            throw new SagaException(why, e.code().orElseThrow(), "feature-level", false);
-        }
-    }
-
-    private static boolean hasUnknownField(SagaException error) {
-        return error.reason().equals(Optional.of("unknown-field"));
     }
 
     private Map<Object, Object> body(String text) {

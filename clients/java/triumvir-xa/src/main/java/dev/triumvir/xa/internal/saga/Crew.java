@@ -196,7 +196,7 @@ public final class Crew {
         }
 
         private Optional<Object> next(Run run) {
-            boolean isWanted = run.hasLease() && !run.isAbandoned() && !isStopped;
+            boolean isWanted = !run.isAbandoned() && !isStopped;
             return isWanted ? Optional.of(claims.next(claim)) : Optional.empty();
         }
     }

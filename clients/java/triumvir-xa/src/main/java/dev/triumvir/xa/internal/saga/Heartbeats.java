@@ -98,9 +98,7 @@ public final class Heartbeats {
     private Map<String, Object> nextRequest() {
         var request = new HashMap<String, Object>(body);
         request.put("attempt", run.id);
-        if (run.hasLevel11()) {
-            request.put("number", ++number);
-        }
+        request.put("number", ++number);
         return request;
     }
 }

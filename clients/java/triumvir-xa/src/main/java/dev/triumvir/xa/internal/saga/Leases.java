@@ -40,9 +40,7 @@ final class Leases {
     }
 
     void hold(Run run) {
-        if (run.hasLease()) {
-            held.put(run.id, run);
-        }
+        held.put(run.id, run);
     }
 
     void drop(Run run) {

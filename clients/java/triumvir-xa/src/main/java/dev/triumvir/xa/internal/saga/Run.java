@@ -2,7 +2,6 @@ package dev.triumvir.xa.internal.saga;
 
 import dev.triumvir.xa.internal.cluster.Ids;
 import dev.triumvir.xa.internal.cluster.Json;
-import dev.triumvir.xa.internal.cluster.Released;
 import dev.triumvir.xa.internal.commit.Timers;
 import dev.triumvir.xa.internal.commit.Transaction;
 import dev.triumvir.xa.internal.commit.Turn;
@@ -14,8 +13,6 @@ import java.util.function.BooleanSupplier;
 
 /** An attempt in the thread that has claimed it, from the claim's answer until its commit or abort is answered. */
 public final class Run {
-    public static final String NEEDS_VISITS = " needs a cluster with feature level 9: upgrade all its replicas";
-
     public final Json claimed;
     public final String id;
     public final Heartbeats heartbeats;
@@ -23,7 +20,6 @@ public final class Run {
     final long began = System.nanoTime();
     final Thread thread = Thread.currentThread();
 
-    private final long level;
     private final BooleanSupplier isStopping;
     private boolean isWorking = true;
     private long deadline;
@@ -34,37 +30,9 @@ public final class Run {
     Run(Json claimed, Leases leases, BooleanSupplier isStopping) {
         this.claimed = claimed;
         this.isStopping = isStopping;
-        level = Released.level(claimed);
         id = Ids.checked(claimed.text("id"));
         heartbeats = new Heartbeats(this, leases, isStopping);
         deadline = began + TimeUnit.MILLISECONDS.toNanos(claimed.number("timeout_millis"));
-    }
-
-    /** Only then does the cluster understand choices, children, heartbeats and {@code later}. */
-    public boolean hasVisit() {
-        return level >= 9;
-    }
-
-    /** Throws unless the attempt {@linkplain #hasVisit has a visit}. */
-    public void checkVisits(String what) {
-        if (!hasVisit()) {
-            throw new IllegalStateException(what + NEEDS_VISITS);
-        }
-    }
-
-    /** Only then does the cluster understand {@code next}, {@code fatal} and {@code traceback}. */
-    public boolean hasLease() {
-        return level >= 8;
-    }
-
-    /** Only then does the cluster understand {@code took_effect} and numbered heartbeats, and hand out SQL. */
-    public boolean hasLevel11() {
-        return level >= 11;
-    }
-
-    /** Only then do the results of waits and joins take no room from those of steps. */
-    public boolean hasLevel12() {
-        return level >= 12;
     }
 
     /** Whether its time ran out, or the cluster took it back, while it was working. */
