@@ -53,7 +53,7 @@ func newReplicas(given []string) (*replicas, error) {
 
 func parseReplicas(text string, isShared bool) (*replicas, error) {
 	r := &replicas{silent: map[string]time.Time{}}
-	for _, address := range strings.Split(text, ",") {
+	for address := range strings.SplitSeq(text, ",") {
 		match, port := addressPattern.FindStringSubmatch(strings.TrimSpace(address)), 0
 		if match != nil {
 			port, _ = strconv.Atoi(match[2])

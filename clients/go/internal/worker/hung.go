@@ -105,7 +105,7 @@ func goroutineName() []byte {
 // stackOf returns nil if the goroutine has ended, or if there are too many.
 func stackOf(name []byte) []byte {
 	all := make([]byte, 4<<20)
-	for _, stack := range bytes.Split(all[:runtime.Stack(all, true)], []byte("\n\n")) {
+	for stack := range bytes.SplitSeq(all[:runtime.Stack(all, true)], []byte("\n\n")) {
 		if bytes.HasPrefix(stack, name) {
 			return bytes.Clone(stack)
 		}
