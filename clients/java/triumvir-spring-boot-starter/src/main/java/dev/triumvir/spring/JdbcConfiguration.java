@@ -8,7 +8,6 @@ import dev.triumvir.spring.internal.pools.DataSourcePools;
 import dev.triumvir.spring.internal.pools.NamedDataSources;
 import dev.triumvir.spring.internal.pools.ResourceNames;
 import dev.triumvir.spring.internal.pools.Shutdown;
-import dev.triumvir.spring.internal.support.LockProperties;
 import dev.triumvir.xa.Triumvir;
 import io.agroal.api.AgroalDataSource;
 import io.micrometer.core.instrument.MeterRegistry;
@@ -31,12 +30,8 @@ import org.springframework.jdbc.core.JdbcTemplate;
 class JdbcConfiguration {
     @Bean(DataSourcePools.BEAN)
     DataSourcePools xaDataSourceWrapper(
-            Triumvir triumvir,
-            TriumvirProperties properties,
-            LockProperties locks,
-            ResourceNames names,
-            Shutdown shutdown) {
-        return new DataSourcePools(triumvir, properties.pool(), locks.lockTimeout(), names, shutdown);
+            Triumvir triumvir, TriumvirProperties properties, ResourceNames names, Shutdown shutdown) {
+        return new DataSourcePools(triumvir, properties.pool(), names, shutdown);
     }
 
     @Bean

@@ -8,9 +8,7 @@ import dev.triumvir.spring.internal.observe.TraceParent;
 import dev.triumvir.spring.internal.observe.TriumvirMetrics;
 import dev.triumvir.spring.internal.pools.ResourceNames;
 import dev.triumvir.spring.internal.pools.Shutdown;
-import dev.triumvir.spring.internal.replacement.FieldGuards;
 import dev.triumvir.spring.internal.support.BootVersions;
-import dev.triumvir.spring.internal.support.LockProperties;
 import dev.triumvir.spring.internal.support.Narayana;
 import dev.triumvir.spring.internal.support.Settings;
 import dev.triumvir.spring.internal.support.SetupException;
@@ -47,7 +45,7 @@ import org.springframework.util.function.SingletonSupplier;
 /** The beans of distributed transactions: JTA with Triumvir as its log. */
 @Configuration(proxyBeanMethods = false)
 @Conditional(OutboxOnly.IsRuledOut.class)
-@EnableConfigurationProperties({TriumvirProperties.class, LockProperties.class})
+@EnableConfigurationProperties(TriumvirProperties.class)
 @Import({JdbcConfiguration.class, JmsConfiguration.class, JpaConfiguration.class, HealthRegistrar.class})
 class JtaConfiguration {
     private static final Log LOG = LogFactory.getLog(TriumvirAutoConfiguration.class);
@@ -142,7 +140,7 @@ class JtaConfiguration {
     @Bean
     EnlistmentCheck triumvirEnlistmentCheck(
             ConfigurableListableBeanFactory beans, List<EnlistmentCheck.Rule<?>> rules, Sources sources) {
-        return new EnlistmentCheck(beans, rules, sources, new FieldGuards(sources));
+        return new EnlistmentCheck(beans, rules, sources);
     }
 
     @Bean

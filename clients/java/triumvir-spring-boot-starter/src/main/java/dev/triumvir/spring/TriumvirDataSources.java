@@ -61,7 +61,7 @@ public final class TriumvirDataSources {
      */
     public DataSource add(String name, String url, String username, String password) {
         var defaults = new TriumvirProperties.Xa(null, Map.of());
-        var database = new TriumvirProperties.Database(url, username, password, defaults, null);
+        var database = new TriumvirProperties.Database(url, username, password, defaults, null, null);
         XADataSource source;
         try {
             source = Drivers.dataSource(name, database, loader);

@@ -4,7 +4,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -33,24 +32,6 @@ public record TriumvirProperties(
         @DefaultValue Pool pool,
         @DefaultValue Jms jms,
         @DefaultValue List<String> nonXaBeans) {
-    /** Binds the properties. */
-    @ConstructorBinding
-    public TriumvirProperties {}
-
-    /** The settings without a token file. */
-    public TriumvirProperties(
-            List<String> replicas,
-            String tls,
-            String instanceName,
-            Duration commitTimeout,
-            Recovery recovery,
-            Map<String, Database> datasources,
-            Pool pool,
-            Jms jms,
-            List<String> nonXaBeans) {
-        this(replicas, tls, null, instanceName, commitTimeout, recovery, datasources, pool, jms, nonXaBeans);
-    }
-
     /**
      * The timing of recovery.
      *
@@ -75,15 +56,6 @@ public record TriumvirProperties(
      */
     public record Database(
             String url, String username, String password, @DefaultValue Xa xa, Integer maxPoolSize, String initSql) {
-        /** Binds the properties. */
-        @ConstructorBinding
-        public Database {}
-
-        /** A data source with the pool's init SQL. */
-        public Database(String url, String username, String password, Xa xa, Integer maxPoolSize) {
-            this(url, username, password, xa, maxPoolSize, null);
-        }
-
         @Override
         public String toString() {
             return "Database[username=" + username + "]";
@@ -113,6 +85,8 @@ public record TriumvirProperties(
      * @param initSql SQL that runs on each new connection.
      * @param leakTimeout How long a connection may be in use outside a transaction before a warning says where it was
      *     taken. 0 means no warning.
+     * @param lockTimeout With several databases, how long a transaction waits for a lock, or for a connection to a
+     *     further database. 0 means no such limit.
      */
     public record Pool(
             @DefaultValue("10") int maxSize,
@@ -120,16 +94,8 @@ public record TriumvirProperties(
             @DefaultValue("30s") Duration acquisitionTimeout,
             @DefaultValue("30m") Duration maxLifetime,
             String initSql,
-            @DefaultValue("0s") Duration leakTimeout) {
-        /** Binds the properties. */
-        @ConstructorBinding
-        public Pool {}
-
-        /** A pool without init SQL and leak detection. */
-        public Pool(int maxSize, int minSize, Duration acquisitionTimeout, Duration maxLifetime) {
-            this(maxSize, minSize, acquisitionTimeout, maxLifetime, null, Duration.ZERO);
-        }
-    }
+            @DefaultValue("0s") Duration leakTimeout,
+            @DefaultValue("0s") Duration lockTimeout) {}
 
     /**
      * The connection factories.

@@ -3,7 +3,6 @@ package dev.triumvir.spring;
 import com.tngtech.archunit.core.domain.JavaClasses;
 import com.tngtech.archunit.core.importer.ClassFileImporter;
 import com.tngtech.archunit.core.importer.ImportOption;
-import com.tngtech.archunit.lang.syntax.ArchRuleDefinition;
 import com.tngtech.archunit.library.Architectures;
 import java.util.List;
 import org.junit.jupiter.api.Test;
@@ -18,7 +17,7 @@ class LayersTest {
     @Test
     void eachPackageUsesOnlyThoseBelowIt() {
         var layers = Architectures.layeredArchitecture().consideringOnlyDependenciesInLayers();
-        for (String name : List.of("support", "pools", "guard", "replacement", "observe", "outbox")) {
+        for (String name : List.of("support", "pools", "guard", "observe", "outbox")) {
             layers = layers.layer(name).definedBy(ROOT + ".internal." + name);
         }
         layers.whereLayer("support").mayNotAccessAnyLayer()
@@ -26,17 +25,7 @@ class LayersTest {
                 .whereLayer("observe").mayOnlyAccessLayers("support")
                 .whereLayer("pools").mayOnlyAccessLayers("support")
                 .whereLayer("guard").mayOnlyAccessLayers("support", "pools")
-                .whereLayer("replacement").mayOnlyAccessLayers("guard")
                 .ensureAllClassesAreContainedInArchitectureIgnoring(ROOT)
-                .check(CLASSES);
-    }
-
-    @Test
-    void onlyTheAutoConfigurationKnowsTheReplacementOfFields() {
-        ArchRuleDefinition.noClasses()
-                .that().resideOutsideOfPackage("..replacement")
-                .and().doNotBelongToAnyOf(JtaConfiguration.class)
-                .should().dependOnClassesThat().resideInAPackage("..replacement")
                 .check(CLASSES);
     }
 }

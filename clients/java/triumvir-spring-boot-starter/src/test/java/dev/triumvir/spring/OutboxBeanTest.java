@@ -128,7 +128,7 @@ class OutboxBeanTest {
     void aListedPoolWithoutXaTakesRowsOnlyOutsideATransaction() throws Exception {
         try (ConfigurableApplicationContext context = Shop.builder()
                 .with(WithoutXaTest.OwnPool.class)
-                .set("triumvir.non-xa-beans", "reports")
+                .set("triumvir.non-xa-beans", "reports," + WithoutXaTest.TEMPLATES_OF_BOOT)
                 .run()) {
             Outbox outbox = context.getBean(Outbox.class);
             refused(context, () -> outbox.publish(at, "orders", "first"));

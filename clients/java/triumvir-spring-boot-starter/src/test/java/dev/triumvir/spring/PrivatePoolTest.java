@@ -10,6 +10,7 @@ import static org.springframework.core.NestedExceptionUtils.getMostSpecificCause
 import com.zaxxer.hikari.HikariDataSource;
 import dev.triumvir.junit.internal.Await;
 import dev.triumvir.servers.Database;
+import dev.triumvir.spring.internal.guard.JdbcGuard;
 import dev.triumvir.xa.internal.support.Proxies;
 import jakarta.transaction.Status;
 import jakarta.transaction.UserTransaction;
@@ -29,7 +30,6 @@ import org.springframework.jdbc.BadSqlGrammarException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
-import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.UnexpectedRollbackException;
@@ -37,9 +37,8 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
-import org.springframework.util.function.ThrowingConsumer;
 
-/** A bean may keep a pool without XA. Inside a transaction, it can only read from it. */
+/** A pool without XA may appear after the start. Inside a transaction, the application can only read from it. */
 class PrivatePoolTest {
     /** Its pool has one connection, so a setting that is left behind shows. */
     static final class Reports implements AutoCloseable {
@@ -58,22 +57,12 @@ class PrivatePoolTest {
         }
     }
 
-    static class Pools {
-        @Bean
-        Reports ordersReports() {
-            return new Reports(Servers.orders(), "orders");
-        }
-
-        @Bean
-        Reports stockReports() {
-            return new Reports(Servers.stock(), "stock");
-        }
-    }
-
     @Test
     void readsPassAndWritesAreRefusedOnlyInsideATransaction() throws SQLException {
-        try (Shop shop = Shop.builder().with(Pools.class).start()) {
-            JdbcTemplate orders = shop.context.getBean("ordersReports", Reports.class).template;
+        try (Shop shop = Shop.builder().start();
+                Reports ordersReports = new Reports(Servers.orders(), "orders");
+                Reports stockReports = new Reports(Servers.stock(), "stock")) {
+            JdbcTemplate orders = ordersReports.template;
             orders.execute("create function add_order(n int) returns int language sql "
                     + "as 'insert into orders values (n) returning id'");
             orders.execute("create procedure put_order(n int) language sql as 'insert into orders values (n)'");
@@ -83,29 +72,25 @@ class PrivatePoolTest {
                     "orders",
                     "with added as (insert into orders values (%d) returning id) select * from added",
                     "select add_order(%d)",
+                    "commit; select add_order(%d)",
                     "call put_order(%d)");
-            JdbcTemplate stock = shop.context.getBean("stockReports", Reports.class).template;
+            JdbcTemplate stock = stockReports.template;
             stock.execute("create function add_stock(n int) returns int "
                     + "begin insert into stock values (n); return n; end");
             stock.execute("create procedure put_stock(n int) insert into stock values (n)");
             check(shop, stock, "stock", "select add_stock(%d)", "call put_stock(%d)", "truncate stock");
 
-            try (Reports lateOrders = new Reports(Servers.orders(), "orders");
-                    Reports lateStock = new Reports(Servers.stock(), "stock")) {
-                check(shop, lateOrders.template, "orders", "select add_order(%d)", "commit; select add_order(%d)");
-                check(shop, lateStock.template, "stock", "select add_stock(%d)", "truncate stock");
-                JdbcTemplate other = new JdbcTemplate(ofAnotherProduct(lateOrders.pool));
-                check(
-                        shop,
-                        other,
-                        "orders",
-                        "with added as (insert into orders values (%d) returning id) select * from added",
-                        "/* select */ call put_order(%d)",
-                        "select 1; truncate orders");
-                int undone = Servers.nextNumber();
-                shop.transactions.required(() -> other.queryForList("select add_order(?), 'insert'", undone));
-                assertThat(having(undone)).isEmpty();
-            }
+            JdbcTemplate other = new JdbcTemplate(ofAnotherProduct(ordersReports.pool));
+            check(
+                    shop,
+                    other,
+                    "orders",
+                    "with added as (insert into orders values (%d) returning id) select * from added",
+                    "/* select */ call put_order(%d)",
+                    "select 1; truncate orders");
+            int undone = Servers.nextNumber();
+            shop.transactions.required(() -> other.queryForList("select add_order(?), 'insert'", undone));
+            assertThat(having(undone)).isEmpty();
         }
     }
 
@@ -209,31 +194,6 @@ class PrivatePoolTest {
                 .hasMessageFindingMatch("(?i)read.only transaction|may only read");
     }
 
-    static class Constant {
-        private static final DriverManagerDataSource POOL = plain();
-        private static final List<DataSource> MORE = List.of(plain());
-
-        private static DriverManagerDataSource plain() {
-            return new DriverManagerDataSource(Servers.orders().url("orders"), Servers.orders().user(), "");
-        }
-    }
-
-    @Test
-    void aPoolInAStaticFinalFieldOnlyReads() throws SQLException {
-        try (Shop shop = Shop.builder().with(Constant.class).start()) {
-            for (DataSource pool : List.of(Constant.POOL, Constant.MORE.get(0))) {
-                ThrowingConsumer<String> run = sql -> {
-                    try (Connection connection = pool.getConnection();
-                            Statement statement = connection.createStatement()) {
-                        statement.execute(sql);
-                    }
-                };
-                shop.transactions.required(() -> run.accept("select * from orders"));
-                refused(shop, () -> run.accept("insert into orders values (" + Servers.nextNumber() + ")"));
-            }
-        }
-    }
-
     static class OwnTransactions {
         @Bean
         Supplier<UserTransaction> beginner(UserTransaction transaction) {
@@ -241,20 +201,23 @@ class PrivatePoolTest {
         }
     }
 
+    /** The entity manager of a persistence unit can keep a guarded connection for that long. */
     @Test
     void theGuardSeesEachTransactionAndKeepsTheWorkBeforeIt() throws Exception {
-        try (Shop shop = Shop.builder().with(Pools.class).with(OwnTransactions.class).start()) {
+        try (Shop shop = Shop.builder().with(OwnTransactions.class).start();
+                Reports ordersReports = new Reports(Servers.orders(), "orders");
+                Reports stockReports = new Reports(Servers.stock(), "stock")) {
             UserTransaction transaction = shop.context.getBean(UserTransaction.class);
             for (String table : List.of("orders", "stock")) {
-                DataSource pool = shop.context.getBean(table + "Reports", Reports.class).pool;
+                DataSource pool = table.equals("orders") ? ordersReports.pool : stockReports.pool;
                 for (boolean autoCommit : List.of(true, false)) {
-                    try (Connection connection = pool.getConnection()) {
+                    try (var connection = (Connection) JdbcGuard.of(pool.getConnection(), pool, () -> true)) {
                         connection.setAutoCommit(autoCommit);
                         checkAround(transaction, connection, table);
                     }
                 }
             }
-            JdbcTemplate orders = shop.context.getBean("ordersReports", Reports.class).template;
+            JdbcTemplate orders = ordersReports.template;
             int never = Servers.nextNumber();
             refused(shop, () -> orders.execute((Connection connection) -> {
                 try (Statement statement = ((Connection) connection.unwrap(driversClass())).createStatement()) {

@@ -13,7 +13,6 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -46,6 +45,8 @@ import org.springframework.util.function.ThrowingConsumer;
 
 /** Work without XA is refused, at the start or before it writes, unless the application lists it and names it. */
 class WithoutXaTest {
+    static final String TEMPLATES_OF_BOOT = "jdbcClient,jdbcTemplate,namedParameterJdbcTemplate";
+
     private static final String INSERT = "insert into orders values (?)";
     private static final String COUNT = "select count(*) from orders";
 
@@ -87,19 +88,11 @@ class WithoutXaTest {
 
     @Test
     void aListedPoolWorksUnderItsNameButNotThroughTheTemplateOfBoot() throws SQLException {
-        try (ConfigurableApplicationContext context = Shop.builder()
-                .with(OwnPool.class)
-                .set("triumvir.non-xa-beans", "reports")
-                .run()) {
+        Shop.Builder builder = Shop.builder().with(OwnPool.class).set("triumvir.non-xa-beans", "reports");
+        assertThat(refused(builder)).containsExactly(TEMPLATES_OF_BOOT.split(",", -1));
+        try (ConfigurableApplicationContext context =
+                builder.set("triumvir.non-xa-beans", "reports," + TEMPLATES_OF_BOOT).run()) {
             Shop.Transactions transactions = context.getBean(Shop.Transactions.class);
-            JdbcTemplate template = context.getBean(JdbcTemplate.class);
-            transactions.required(() -> template.queryForList(COUNT));
-            assertThatThrownBy(() -> transactions.required(() -> {
-                        new JdbcTemplate(context.getBean("reports", DataSource.class)).queryForList(COUNT);
-                        template.update(INSERT, number);
-                    }))
-                    .hasMessageContaining("read-only");
-            assertThat(having(number)).isEmpty();
             transactions.required(
                     () -> new JdbcTemplate(context.getBean("reports", DataSource.class)).update(INSERT, number));
             assertThat(having(number)).containsExactly("orders");
@@ -171,16 +164,13 @@ class WithoutXaTest {
 
     @Test
     @Tag("long")
-    void aTemplateThatReplacesThatOfBootOnlyReadsInATransaction() throws SQLException {
-        try (Shop shop = Shop.builder()
+    void aTemplateOverAListedPoolDoesNotReplaceThatOfBoot() {
+        Shop.Builder builder = Shop.builder()
                 .with(AsAdvised.class)
                 .with(OwnTemplate.class)
-                .set("triumvir.non-xa-beans", "reports,late,reportsTemplate")
-                .start()) {
-            shop.transactions.required(() -> shop.orders.queryForList(COUNT));
-            PrivatePoolTest.refused(shop, () -> shop.place(number));
-            assertThat(having(number)).isEmpty();
-        }
+                .with(Shop.Templates.class)
+                .set("triumvir.non-xa-beans", "reports,late,reportsTemplate");
+        assertThat(refused(builder)).containsExactly("shop.Templates");
     }
 
     static class AsAdvised {
@@ -239,60 +229,22 @@ class WithoutXaTest {
         }
     }
 
-    /** Has a connection and a statement that are older than any guard. */
-    static class Early implements AutoCloseable {
+    static class Direct {
         final DataSource pool = plain();
-        final Connection connection = pool.getConnection();
-        final Statement statement = connection.createStatement();
-
-        Early() throws SQLException {}
-
-        @Override
-        public void close() throws SQLException {
-            connection.close();
-        }
     }
 
-    static class Direct {
-        private final DataSource pool = plain();
-        final JdbcTemplate template = new JdbcTemplate(pool);
-
-        Connection open() throws SQLException {
-            return pool.getConnection();
-        }
+    static class Constant {
+        static final List<DataSource> POOLS = List.of(plain());
     }
 
     static class BehindTemplate {
-        private final JdbcTemplate template = new JdbcTemplate(plain());
-
-        Callable<Connection> opener() {
-            return template.getDataSource()::getConnection;
-        }
+        final JdbcTemplate template = new JdbcTemplate(plain());
     }
 
     record Tenant(int number, DataSource pool) {}
 
-    static class Lender implements AutoCloseable {
-        final HikariDataSource pool = hikari();
-        final JdbcTemplate template = new JdbcTemplate(pool);
-        final Map<DataSource, String> names = Map.of(pool, "reports");
+    static class Lender {
         final Map<String, List<Tenant>> tenants = Map.of("first", List.of(new Tenant(1, plain())));
-        final Callable<Connection> opener = plain()::getConnection;
-
-        @Override
-        public void close() {
-            pool.close();
-        }
-    }
-
-    /** As a bean, it cannot be replaced by a copy. */
-    record Fixed(DataSource pool) implements AutoCloseable {
-        @Override
-        public void close() {
-            if (pool instanceof HikariDataSource hikari) {
-                hikari.close();
-            }
-        }
     }
 
     static class Holders {
@@ -315,13 +267,18 @@ class WithoutXaTest {
         }
 
         @Bean
-        Fixed fixed() {
-            return new Fixed(hikari());
+        Tenant tenant() {
+            return new Tenant(1, hikari());
         }
 
         @Bean
-        Early early() throws SQLException {
-            return new Early();
+        Callable<Connection> opener() {
+            return plain()::getConnection;
+        }
+
+        @Bean
+        Constant constant() {
+            return new Constant();
         }
 
         /** Writes go through XA, and reads to a replica. */
@@ -385,63 +342,64 @@ class WithoutXaTest {
     }
 
     @Test
-    void whatBeansHoldOnlyReadsInATransactionUnlessItIsListed() throws Exception {
-        try (Shop shop = Shop.builder().with(Holders.class).set("triumvir.non-xa-beans", "template").start()) {
-            ConfigurableApplicationContext context = shop.context;
-            Lender lender = context.getBean(Lender.class);
-            Early early = context.getBean(Early.class);
-            DataSource withReplica = context.getBean("withReplica", DataSource.class);
-            for (Callable<Connection> opener : List.<Callable<Connection>>of(
-                    context.getBean(Direct.class)::open,
-                    context.getBean(Direct.class).template.getDataSource()::getConnection,
-                    context.getBean(BehindTemplate.class).opener(),
-                    lender.pool::getConnection,
-                    lender.tenants.get("first").get(0).pool()::getConnection,
-                    lender.opener,
-                    early.pool::getConnection,
-                    context.getBean(Fixed.class).pool()::getConnection,
-                    ((DataSource) context.getBean("service", Supplier.class).get())::getConnection,
-                    () -> {
-                        Connection replica = withReplica.getConnection();
-                        replica.setReadOnly(true);
-                        return replica;
-                    })) {
-                onlyReads(shop, sql -> {
-                    try (Connection connection = opener.call();
-                            Statement statement = connection.createStatement()) {
-                        statement.execute(sql);
-                    }
-                });
-            }
-            onlyReads(shop, sql -> early.connection.createStatement().execute(sql));
-            onlyReads(shop, early.statement::execute);
-            assertThat(lender.template.getDataSource()).isEqualTo(lender.pool);
-            assertThat(lender.names.get(lender.pool)).isEqualTo("reports");
-            assertThat(lender.pool.getHikariPoolMXBean().getActiveConnections()).isZero();
+    void whatBeansHoldStopsTheStartUnlessItIsListed() throws SQLException {
+        String holders = "template,overTheDriver,service,tenant,opener,constant,withReplica,direct,behindTemplate,"
+                + "lender,sender,unit,unitWithUrl";
+        Shop.Builder builder = Shop.builder().with(Holders.class);
+        assertThat(refused(builder)).containsExactlyInAnyOrder(holders.split(",", -1));
 
-            for (String name : List.of("unit", "unitWithUrl")) {
-                EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(
-                        context.getBean(name, EntityManagerFactory.class));
-                shop.transactions.required(() -> entities.find(Order.class, number));
-                assertThatThrownBy(() -> shop.transactions.required(() -> entities.persist(new Order(number))))
-                        .hasStackTraceContaining("read-only transaction");
+        try (Shop shop = builder.set("triumvir.non-xa-beans", holders).start()) {
+            shop.transactions.required(
+                    () -> shop.context.getBean("template", JdbcTemplate.class).update(INSERT, number));
+            assertThat(having(number)).containsExactly("orders");
+        }
+    }
+
+    @Test
+    void theErrorSaysWhatABeanHoldsAndWhatToDo() {
+        assertThatThrownBy(() -> Shop.builder().with(Direct.class).run().close())
+                .isInstanceOf(SetupException.class)
+                .hasMessageContainingAll(
+                        "withoutXaTest.Direct: It holds a " + DriverManagerDataSource.class.getName(),
+                        "XADataSourceWrapper.wrapDataSource",
+                        "list its name in triumvir.non-xa-beans");
+    }
+
+    /** A driver is wrapped during the start. No search finds the template over it. */
+    static class HiddenTemplate {
+        @Bean
+        ThreadLocal<JdbcTemplate> hidden(XADataSourceWrapper wrapper) throws Exception {
+            JdbcTemplate template = new Holders().overTheDriver(wrapper);
+            return ThreadLocal.withInitial(() -> template);
+        }
+    }
+
+    @Test
+    void whatAppearsAfterTheStartOnlyReadsInATransaction() throws Exception {
+        try (Shop shop = Shop.builder().with(HiddenTemplate.class).start()) {
+            Holders late = new Holders();
+            onlyReads(shop, late.template()::execute);
+
+            for (LocalContainerEntityManagerFactoryBean unit : List.of(late.unit(), late.unitWithUrl())) {
+                unit.afterPropertiesSet();
+                try (EntityManagerFactory factory = unit.getObject()) {
+                    EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(factory);
+                    shop.transactions.required(() -> entities.find(Order.class, number));
+                    assertThatThrownBy(() -> shop.transactions.required(() -> entities.persist(new Order(number))))
+                            .hasStackTraceContaining("read-only transaction");
+                }
             }
-            JdbcTemplate overTheDriver = context.getBean("overTheDriver", JdbcTemplate.class);
+            var overTheDriver = (JdbcTemplate) shop.context.getBean("hidden", ThreadLocal.class).get();
             shop.transactions.required(() -> overTheDriver.queryForList("select * from stock"));
             PrivatePoolTest.refused(shop, () -> overTheDriver.update("insert into stock values (?)", number));
             assertThatThrownBy(() -> shop.transactions.required(() -> {
-                        new JdbcTemplate(withReplica).update(INSERT, number);
+                        new JdbcTemplate(late.withReplica(shop.orders.getDataSource())).update(INSERT, number);
                         throw new Cancelled();
                     }))
                     .isInstanceOf(Cancelled.class);
             assertThat(having(number)).isEmpty();
 
-            onlyBrowses(shop, context.getBean("sender", JmsTemplate.class));
-            onlyBrowses(shop, new JmsTemplate(Servers.classic().connectionFactory()));
-
-            shop.transactions.required(
-                    () -> context.getBean("template", JdbcTemplate.class).update(INSERT, number));
-            assertThat(having(number)).containsExactly("orders");
+            onlyBrowses(shop, late.sender());
         }
     }
 
@@ -474,26 +432,6 @@ class WithoutXaTest {
                     .isInstanceOf(InvalidDataAccessApiUsageException.class);
         }
         assertThat(Servers.classic().drain(queue)).containsExactly("outside", "suspended");
-    }
-
-    static class Unguardable {
-        @Bean
-        Fixed fixed() {
-            return new Fixed(plain());
-        }
-
-        @Bean
-        Callable<Connection> opener() {
-            return plain()::getConnection;
-        }
-    }
-
-    @Test
-    @Tag("long")
-    void whatTakesNoGuardIsRefusedAtTheStartUnlessItIsListed() {
-        Shop.Builder builder = Shop.builder().with(Unguardable.class);
-        assertThat(refused(builder)).containsExactlyInAnyOrder("fixed", "opener");
-        builder.set("triumvir.non-xa-beans", "fixed,opener").run().close();
     }
 
     static class GrowingRouter {

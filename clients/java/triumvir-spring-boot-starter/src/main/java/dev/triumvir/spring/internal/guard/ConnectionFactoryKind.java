@@ -62,16 +62,6 @@ public final class ConnectionFactoryKind implements Sources.Kind {
         return reachesPool(source);
     }
 
-    @Override
-    public boolean isPart(Object object) {
-        return JmsGuard.isPart(object);
-    }
-
-    @Override
-    public Object guard(Object object, Object source) {
-        return JmsGuard.of(object, source);
-    }
-
     /** Spring creates its session on the connection that it finds in the holder. */
     @Override
     public void bindEarly(Object source, Object holder, BooleanSupplier isOutsider) {
@@ -81,7 +71,7 @@ public final class ConnectionFactoryKind implements Sources.Kind {
         ConnectionFactory factory = (ConnectionFactory) source;
         JmsResourceHolder guarded = new JmsResourceHolder(factory);
         try {
-            guarded.addConnection((Connection) guard(factory.createConnection(), source));
+            guarded.addConnection((Connection) JmsGuard.of(factory.createConnection(), source));
         } catch (JMSException e) {
             throw JmsUtils.convertJmsAccessException(e);
         }

@@ -5,7 +5,6 @@ import dev.triumvir.spring.internal.pools.DataSourcePools;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -26,7 +25,7 @@ public record DataSourceKind(DataSourcePools pools, Environment environment) imp
     @Override
     public String advice() {
         return "Remove that data source, and declare the database below spring.datasource if it is the main one, "
-                + "or else below triumvir.datasources. A router may hold the results of "
+                + "or else below triumvir.datasources. A router or another bean may hold the results of "
                 + "XADataSourceWrapper.wrapDataSource(...).";
     }
 
@@ -64,16 +63,6 @@ public record DataSourceKind(DataSourcePools pools, Environment environment) imp
         }
     }
 
-    @Override
-    public boolean isPart(Object object) {
-        return object instanceof Connection || object instanceof Statement;
-    }
-
-    @Override
-    public Object guard(Object object, Object source) {
-        return JdbcGuard.of(object, source, () -> true);
-    }
-
     /** After a suspension, Spring has a holder that has given its connection back. */
     @Override
     public void bindEarly(Object source, Object holder, BooleanSupplier isOutsider) {
@@ -98,7 +87,7 @@ public record DataSourceKind(DataSourcePools pools, Environment environment) imp
         if (connection != null && !JdbcGuard.isKnownToBeSafe(connection) && isOutsider.getAsBoolean()) {
             Method setter = ReflectionUtils.findMethod(ConnectionHolder.class, "setConnection", Connection.class);
             ReflectionUtils.makeAccessible(setter);
-            ReflectionUtils.invokeMethod(setter, it, guard(connection, source));
+            ReflectionUtils.invokeMethod(setter, it, JdbcGuard.of(connection, source, () -> true));
         }
         return true;
     }

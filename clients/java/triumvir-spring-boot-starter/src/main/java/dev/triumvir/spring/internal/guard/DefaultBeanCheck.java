@@ -14,8 +14,6 @@ import java.util.Set;
 import java.util.TreeSet;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.NoSuchBeanDefinitionException;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.config.NamedBeanHolder;
@@ -27,12 +25,9 @@ import org.springframework.util.ReflectionUtils;
 
 /**
  * Finds beans that get a listed source in place of one with XA, without naming it. Boot creates no XA data source,
- * connection factory or template if the application has a bean of that type. A source that takes the place stops the
- * start, and a template gets a guard.
+ * connection factory or template if the application has a bean of that type. One that takes the place stops the start.
  */
 final class DefaultBeanCheck {
-    private static final Log LOG = LogFactory.getLog(DefaultBeanCheck.class);
-
     /** The types that an application injects without a qualifier, and then expects to participate. */
     private static final List<Class<?>> SHARED = Stream.of(
                     "javax.sql.DataSource",
@@ -74,14 +69,14 @@ final class DefaultBeanCheck {
 
     private final ConfigurableListableBeanFactory beans;
     private final Sources sources;
-    private final HeldSources guards;
     private final Set<String> victims = new TreeSet<>();
     private final Set<String> causes = new TreeSet<>();
+    /** Boot's templates over a source that has taken that place. Code can look them up, even if no bean gets them. */
+    private final Set<String> templates = new TreeSet<>();
 
-    DefaultBeanCheck(ConfigurableListableBeanFactory beans, Sources sources, HeldSources guards) {
+    DefaultBeanCheck(ConfigurableListableBeanFactory beans, Sources sources) {
         this.beans = beans;
         this.sources = sources;
-        this.guards = guards;
     }
 
     static boolean isShared(Object bean) {
@@ -89,10 +84,9 @@ final class DefaultBeanCheck {
     }
 
     void run() {
-        List<Runnable> guarding = new ArrayList<>();
         for (Class<?> type : SHARED) {
             defaultBean(type).ifPresent(bean -> listedSource(bean.getBeanInstance())
-                    .ifPresent(source -> check(type, bean, source).ifPresent(guarding::add)));
+                    .ifPresent(source -> check(type, bean, source)));
         }
         // Boot's persistence unit is used without an injection of these types.
         sources.kinds().stream()
@@ -102,7 +96,7 @@ final class DefaultBeanCheck {
                         .anyMatch(kind -> kind.type() == DataSource.class && isDisplaced(kind)))
                 .forEach(victims::add);
         if (victims.isEmpty()) {
-            guarding.forEach(Runnable::run);
+            victims.addAll(templates);
         }
         if (!victims.isEmpty()) {
             String cause = causes.isEmpty() ? "a bean without XA" : String.join(", ", causes);
@@ -115,38 +109,22 @@ final class DefaultBeanCheck {
         }
     }
 
-    /** Returns what guards a template, if it needs that. */
-    private Optional<Runnable> check(Class<?> type, NamedBeanHolder<?> bean, Object source) {
+    private void check(Class<?> type, NamedBeanHolder<?> bean, Object source) {
         String name = bean.getBeanName();
-        Object instance = bean.getBeanInstance();
         if (isOfBoot(name) && sources.isListed(name)) {
-            return Optional.empty();
+            return;
         }
         Sources.Kind kind = sources.kindOf(source).orElseThrow();
         List<String> users = usersByType(type, isOfBoot(name) ? null : name);
-        if (isDisplaced(kind)) {
-            victims.addAll(users);
-            if (!isOfBoot(name)) {
-                causes.add(name);
-                return Optional.empty();
-            }
-            // Code can still look this template of Boot up.
-            return Optional.of(() -> guards.installFor(instance, source, sources::isBean));
-        }
         boolean hasDefaultWithXa =
                 defaultBean(kind.type()).filter(it -> listedSource(it.getBeanInstance()).isEmpty()).isPresent();
-        if (users.isEmpty() || !hasDefaultWithXa) {
-            return Optional.empty();
+        if (isDisplaced(kind)) {
+            victims.addAll(users);
+            (isOfBoot(name) ? templates : causes).add(name);
+        } else if (hasDefaultWithXa && !users.isEmpty()) {
+            victims.addAll(users);
+            causes.add(name);
         }
-        return Optional.of(() -> {
-            LOG.warn(String.join(", ", users) + " get the template " + name + " without XA by its type. Its writes "
-                    + "inside a transaction will be refused. If they are meant to commit on their own, inject it "
-                    + "with @Qualifier.");
-            if (!guards.installFor(instance, source, it -> sources.kindOf(it).isPresent())) {
-                victims.addAll(users);
-                causes.add(name);
-            }
-        });
     }
 
     /** Whether the default source has no XA, while the main one with XA is missing, or no bean gets any with XA. */

@@ -6,21 +6,14 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.function.Function;
 import java.util.stream.Stream;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.util.function.ThrowingFunction;
 
-/**
- * Stops the start if the work of a bean would silently stay outside the transaction, unless a guard can refuse its
- * writes when they happen. No listener runs before.
- */
+/** Stops the start if the work of a bean would silently stay outside the transaction. No listener runs before. */
 public final class EnlistmentCheck implements SmartInitializingSingleton {
-    private static final Log LOG = LogFactory.getLog(EnlistmentCheck.class);
     private static final String HOW_TO_LIST = "If a bean is meant to commit on its own, even when the transaction "
             + "rolls back, or if it only reads, list its name in triumvir.non-xa-beans. Declare a listed data source "
             + "or connection factory with @Bean(defaultCandidate = false), and inject it with @Qualifier.";
@@ -28,17 +21,14 @@ public final class EnlistmentCheck implements SmartInitializingSingleton {
     private final ConfigurableListableBeanFactory beans;
     private final List<Rule<?>> rules;
     private final Sources sources;
-    private final HeldSources guards;
 
     /** Tells whether a bean of this type participates, and what to do if not. */
     public record Rule<T>(Class<T> type, ThrowingFunction<T, Boolean> participates, String advice) {}
 
-    public EnlistmentCheck(
-            ConfigurableListableBeanFactory beans, List<Rule<?>> rules, Sources sources, HeldSources guards) {
+    public EnlistmentCheck(ConfigurableListableBeanFactory beans, List<Rule<?>> rules, Sources sources) {
         this.beans = beans;
         this.rules = rules;
         this.sources = sources;
-        this.guards = guards;
     }
 
     @Override
@@ -51,15 +41,7 @@ public final class EnlistmentCheck implements SmartInitializingSingleton {
         for (String name : sourceBeans) {
             adviceForSource(beans.getBean(name)).ifPresent(text -> advice.put(name, text));
         }
-        Function<String, Object> beanOf =
-                name -> sourceBeans.contains(name) ? beans.getBean(name) : beans.getSingleton(name);
-        Map<String, List<Object>> held = new LinkedHashMap<>();
-        for (String name : beans.getSingletonNames()) {
-            if (!sources.isListed(name) && !advice.containsKey(name)) {
-                held.put(name, heldOutsiders(beanOf.apply(name)));
-            }
-        }
-        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources, guards);
+        DefaultBeanCheck defaults = new DefaultBeanCheck(beans, sources);
         if (advice.isEmpty()) {
             // The rules would name Boot's own beans, which only suffer from such a mistake.
             defaults.run();
@@ -69,8 +51,14 @@ public final class EnlistmentCheck implements SmartInitializingSingleton {
                     .forEach(name -> advice.merge(name, rule.advice(), (first, second) -> first + " " + second));
         }
         if (advice.isEmpty()) {
-            held.forEach((name, outsiders) ->
-                    guard(name, beanOf.apply(name), outsiders).ifPresent(text -> advice.put(name, text)));
+            // The checks above may have created lazy beans.
+            sources.refresh();
+            for (String name : beans.getSingletonNames()) {
+                if (!sources.isListed(name)) {
+                    Object bean = sourceBeans.contains(name) ? beans.getBean(name) : beans.getSingleton(name);
+                    heldOutsider(bean).ifPresentOrElse(it -> advice.put(name, adviceForHolder(it)), () -> guard(bean));
+                }
+            }
         }
         if (!advice.isEmpty()) {
             StringBuilder action = new StringBuilder();
@@ -90,36 +78,29 @@ public final class EnlistmentCheck implements SmartInitializingSingleton {
                 .map(Sources.Kind::advice);
     }
 
-    /** Returns advice if an outsider remains without a guard. */
-    private Optional<String> guard(String name, Object bean, List<Object> outsiders) {
-        if (outsiders.isEmpty()) {
-            if (sources.isUnit(bean) && !sources.needsNoGuard(bean)) {
-                sources.guardUnit(bean);
-            }
-            return Optional.empty();
+    private String adviceForHolder(Object outsider) {
+        return "It holds a " + outsider.getClass().getName() + " without XA. "
+                + sources.kindOf(outsider).orElseThrow().advice();
+    }
+
+    /** The router of a persistence unit can get a pool without XA at any time. */
+    private void guard(Object bean) {
+        if (sources.isUnit(bean) && !sources.needsNoGuard(bean)) {
+            sources.guardUnit(bean);
         }
-        List<Object> open = guards.install(bean, outsiders);
-        if (!open.isEmpty()) {
-            return Optional.of("It holds a " + open.get(0).getClass().getName() + " without XA, in a place where no "
-                    + "guard can refuse its writes. " + sources.kindOf(outsiders.get(0)).orElseThrow().advice());
-        }
-        LOG.warn(name + ": It holds a " + outsiders.get(0).getClass().getName() + " without XA. Its writes inside a "
-                + "transaction will be refused. If they are meant to commit on their own, list the bean in "
-                + "triumvir.non-xa-beans.");
-        return Optional.empty();
     }
 
     /** An outsider that is a bean is named itself, so that nobody lists the beans that merely get it. */
     @SuppressWarnings("ReferenceEquality") // An object that only equals the bean is not the bean.
-    private List<Object> heldOutsiders(Object bean) {
+    private Optional<Object> heldOutsider(Object bean) {
         if (bean == null || sources.kindOf(bean).filter(kind -> kind.isWrapped(bean)).isPresent()) {
-            return List.of();
+            return Optional.empty();
         }
         boolean writes = sources.kindOf(bean).isPresent() || DefaultBeanCheck.isShared(bean);
         return sources.ownOutsiders(bean).stream()
                 .filter(it -> it == Holdings.target(bean)
                         || (sources.kindOf(it).orElseThrow().isWrapped(it) ? writes : !sources.isBean(it)))
-                .toList();
+                .findFirst();
     }
 
     private <T> Stream<String> breakers(Rule<T> rule) {

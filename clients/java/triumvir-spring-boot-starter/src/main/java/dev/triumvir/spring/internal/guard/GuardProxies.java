@@ -10,7 +10,7 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /** The dynamic proxies of guards. */
-public final class GuardProxies {
+final class GuardProxies {
     /** Spring's own interfaces would lead past a guard. */
     private static final ClassValue<Class<?>[]> GUARDED = new ClassValue<>() {
         @Override
@@ -25,7 +25,7 @@ public final class GuardProxies {
     private GuardProxies() {}
 
     /** A guard with the interfaces of {@code subject}. It equals that, too, as Spring expects of a connection. */
-    public static Object guard(Object subject, InvocationHandler handler) {
+    static Object guard(Object subject, InvocationHandler handler) {
         return Proxy.newProxyInstance(
                 GuardProxies.class.getClassLoader(), GUARDED.get(subject.getClass()), new Guarding(subject, handler));
     }
@@ -57,7 +57,7 @@ public final class GuardProxies {
         }
     }
 
-    public record Guarding(Object subject, InvocationHandler handler) implements InvocationHandler {
+    private record Guarding(Object subject, InvocationHandler handler) implements InvocationHandler {
         @Override
         @SuppressWarnings("ReferenceEquality") // A call of equals on the proxy would come back here.
         public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {

@@ -77,17 +77,6 @@ public final class Holdings {
     /** The wanted objects that {@code root} holds, the nearest first. The search does not go into a {@code border}. */
     public static List<Object> find(Object root, Predicate<Object> isWanted, Predicate<Object> isBorder) {
         List<Object> found = new ArrayList<>();
-        search(root, isWanted, isBorder, found);
-        return found;
-    }
-
-    /** The objects that the search looks into, the nearest first. */
-    public static List<Object> holders(Object root, Predicate<Object> isBorder) {
-        return search(root, any -> false, isBorder, new ArrayList<>());
-    }
-
-    private static List<Object> search(
-            Object root, Predicate<Object> isWanted, Predicate<Object> isBorder, List<Object> found) {
         List<Object> queue = new ArrayList<>(List.of(root));
         Set<Object> seen = identitySet();
         seen.add(root);
@@ -103,7 +92,7 @@ public final class Holdings {
                 }
             }
         }
-        return queue;
+        return found;
     }
 
     /** The object behind Spring's proxies, or the object itself. */
@@ -116,7 +105,7 @@ public final class Holdings {
         return Collections.newSetFromMap(new IdentityHashMap<>());
     }
 
-    public static List<?> contents(Object object, boolean withStatics) {
+    private static List<?> contents(Object object, boolean withStatics) {
         try {
             return stream(object, withStatics)
                     .filter(Objects::nonNull)
@@ -139,18 +128,14 @@ public final class Holdings {
         if (Proxy.isProxyClass(object.getClass())) {
             return Stream.of(Proxy.getInvocationHandler(object));
         }
-        Stream<Object> fields = fields(object, withStatics).stream().map(field -> read(field, object));
+        Stream<Object> fields = FIELDS.get(object.getClass()).stream()
+                .filter(field -> withStatics || !Modifier.isStatic(field.getModifiers()))
+                .map(field -> read(field, object));
         return isPlainContainer(object) ? Stream.concat(fields, elements(object).limit(ELEMENTS_MAX)) : fields;
     }
 
-    public static List<Field> fields(Object object, boolean withStatics) {
-        return FIELDS.get(object.getClass()).stream()
-                .filter(field -> withStatics || !Modifier.isStatic(field.getModifiers()))
-                .toList();
-    }
-
     /** Other collections may load their elements when they are asked. */
-    public static boolean isPlainContainer(Object object) {
+    private static boolean isPlainContainer(Object object) {
         return object instanceof HashMap || object.getClass().getName().startsWith("java.util.");
     }
 
@@ -167,7 +152,7 @@ public final class Holdings {
         return object instanceof Optional<?> optional ? optional.stream() : Stream.empty();
     }
 
-    public static Object read(Field field, Object object) {
+    private static Object read(Field field, Object object) {
         try {
             return field.get(object);
         } catch (IllegalAccessException e) {

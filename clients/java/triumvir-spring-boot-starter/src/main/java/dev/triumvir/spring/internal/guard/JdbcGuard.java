@@ -47,7 +47,7 @@ public final class JdbcGuard {
         guarded = GuardProxies.guard(connection, new Part(connection, null, null));
     }
 
-    /** Guards a connection, a statement or a builder from {@code source}. Any other object is returned as it is. */
+    /** Guards a connection or a builder from {@code source}. Any other object is returned as it is. */
     public static Object of(Object object, Object source, BooleanSupplier isOutsider) {
         if (object instanceof Guard.Mark) {
             return object;
@@ -63,14 +63,7 @@ public final class JdbcGuard {
             return GuardProxies.guard(
                     object, (self, method, all) -> of(Proxies.forward(object, method, all), source, isOutsider));
         }
-        try {
-            return object instanceof Statement statement
-                    ? new JdbcGuard(statement.getConnection(), source, isOutsider).wrap(statement, null, null)
-                    : object;
-        } catch (SQLException e) {
-            // It is closed.
-            return object;
-        }
+        return object;
     }
 
     /** The connection in a guard, as it was before. Any other object is returned as it is. */

@@ -26,7 +26,7 @@ final class JmsGuard {
 
     private JmsGuard() {}
 
-    static boolean isPart(Object object) {
+    private static boolean isPart(Object object) {
         return PARTS.stream().anyMatch(type -> type.isInstance(object));
     }
 

@@ -64,16 +64,6 @@ public final class Sources {
             return false;
         }
 
-        /** Whether it is a connection of such a source, or an object from one that can write. */
-        default boolean isPart(Object object) {
-            return false;
-        }
-
-        /** Guards such a part. Any other object is returned as it is. */
-        default Object guard(Object object, Object source) {
-            return object;
-        }
-
         /** Puts guards into the source itself, if it can. */
         default boolean guardWithin(Object source, BooleanSupplier isOutsider) {
             return false;
@@ -97,8 +87,6 @@ public final class Sources {
     private volatile Set<Object> singletons = Set.of();
     /** The listed beans, and the outsiders that they hold. */
     private volatile Set<Object> listed = Set.of();
-    /** The pools that have their guards within. */
-    private volatile Set<Object> guarded = Set.of();
     /** The outsiders that were no listed beans when they were first used. */
     private final Map<Object, Boolean> unlisted = new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK);
 
@@ -108,11 +96,11 @@ public final class Sources {
         this.listedNames = listedNames;
     }
 
-    public List<Kind> kinds() {
+    List<Kind> kinds() {
         return kinds;
     }
 
-    public Optional<Kind> kindOf(Object object) {
+    Optional<Kind> kindOf(Object object) {
         for (Kind kind : kinds) {
             if (kind.type().isInstance(object)) {
                 return Optional.of(kind);
@@ -121,13 +109,12 @@ public final class Sources {
         return Optional.empty();
     }
 
-    public boolean isUnit(Object object) {
+    boolean isUnit(Object object) {
         return kindOf(object).filter(Kind::connectsLater).isPresent();
     }
 
-    /** Returns whether it has its guards. A persistence unit's router can get a pool without XA at any time. */
-    public boolean guardUnit(Object unit) {
-        return kindOf(unit).orElseThrow().guardWithin(unit, () -> outsider(unit).isPresent());
+    void guardUnit(Object unit) {
+        kindOf(unit).orElseThrow().guardWithin(unit, () -> outsider(unit).isPresent());
     }
 
     boolean isListed(String bean) {
@@ -135,7 +122,7 @@ public final class Sources {
         return name.equals(NON_XA_FACTORY_OF_BOOT) || listedNames.contains(name);
     }
 
-    public boolean isBean(Object object) {
+    boolean isBean(Object object) {
         return singletons.contains(object);
     }
 
@@ -187,15 +174,8 @@ public final class Sources {
     }
 
     /** Whether it enlists, is listed, or has its guard. */
-    public boolean needsNoGuard(Object object) {
+    boolean needsNoGuard(Object object) {
         return enlists(object) || listed.contains(object);
-    }
-
-    public void addGuarded(Object source) {
-        Set<Object> all = Holdings.identitySet();
-        all.addAll(guarded);
-        all.add(source);
-        guarded = all;
     }
 
     /** The outsiders of a bean. A source that is another bean counts as an outsider, and is not looked into. */
@@ -234,7 +214,6 @@ public final class Sources {
     private boolean enlists(Object source) {
         return source instanceof TriumvirDataSources
                 || source instanceof Guard.Mark
-                || guarded.contains(source)
                 || kindOf(source).filter(kind -> kind.enlists(source)).isPresent();
     }
 

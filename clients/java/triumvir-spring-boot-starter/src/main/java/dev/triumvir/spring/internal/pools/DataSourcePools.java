@@ -3,7 +3,6 @@ package dev.triumvir.spring.internal.pools;
 import dev.triumvir.spring.TriumvirProperties;
 import dev.triumvir.xa.Triumvir;
 import io.agroal.api.AgroalDataSource;
-import java.time.Duration;
 import javax.sql.DataSource;
 import javax.sql.XADataSource;
 import org.springframework.boot.jdbc.XADataSourceWrapper;
@@ -20,16 +19,12 @@ public final class DataSourcePools implements XADataSourceWrapper {
     private final Wrapped wrapped = new Wrapped();
 
     public DataSourcePools(
-            Triumvir triumvir,
-            TriumvirProperties.Pool settings,
-            Duration lockTimeout,
-            ResourceNames names,
-            Shutdown shutdown) {
+            Triumvir triumvir, TriumvirProperties.Pool settings, ResourceNames names, Shutdown shutdown) {
         this.triumvir = triumvir;
         this.settings = settings;
         this.names = names;
         this.shutdown = shutdown;
-        deadlocks = new Deadlocks(triumvir, lockTimeout);
+        deadlocks = new Deadlocks(triumvir, settings.lockTimeout());
     }
 
     @Override
@@ -61,6 +56,7 @@ public final class DataSourcePools implements XADataSourceWrapper {
                 settings.acquisitionTimeout(),
                 settings.maxLifetime(),
                 database.initSql() == null ? settings.initSql() : database.initSql(),
-                settings.leakTimeout());
+                settings.leakTimeout(),
+                settings.lockTimeout());
     }
 }
