@@ -41,10 +41,10 @@ public final class Shop {
 
     public static void main(String[] args) throws Exception {
         TransactionManager manager = narayanaWithoutLog();
-        String credentials = System.getenv("CREDENTIALS");
+        String credentials = System.getenv("TRIUMVIR_CREDENTIALS");
         try (Triumvir triumvir = Triumvir.builder()
                 .applicationName("shop")
-                .replicas(variable("REPLICAS", "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"))
+                .replicas(variable("TRIUMVIR_REPLICAS", "127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503"))
                 .tls(credentials == null ? null : Path.of(credentials))
                 .build()) {
             XAConnection orders = triumvir.wrap("orders", database("orders")).getXAConnection();

@@ -70,8 +70,8 @@ class ExamplesTest {
         var command = new ArrayList<>(List.of(
                 "env",
                 "TRIUMVIR_BIN=" + System.getenv().getOrDefault("TRIUMVIR_BIN", ""),
-                "REPLICAS=" + cluster.replicas(),
-                "CREDENTIALS=" + cluster.tls(),
+                "TRIUMVIR_REPLICAS=" + cluster.replicas(),
+                "TRIUMVIR_CREDENTIALS=" + cluster.tls(),
                 "PGHOST=127.0.0.1",
                 "PGPORT=" + postgres.port(),
                 "PGUSER=" + postgres.user()));
