@@ -47,7 +47,7 @@ describe("the test server's sagas", () => {
       failed.map(({ step, number }) => step + number),
       ["charge1", "charge2", "charge3"],
     );
-    assert.match(failed[1].traceback, /engine-sagas\.mjs/);
+    assert.match(failed.at(-1).traceback, /engine-sagas\.mjs/);
     assert.deepEqual(undone, ["charge", true]);
     assert.deepEqual((await ship.handle("a/b?true").describe()).input, { at: "1970-01-01T00:00:00.000Z" });
     await assert.rejects(order.handle("a/b?true").cancel(), { code: "TV0064" });

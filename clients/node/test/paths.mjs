@@ -1,16 +1,27 @@
 // Branches, timers, queues, children, heartbeats, schedules and history.
 
 import assert from "node:assert/strict";
-import { after, describe, test } from "node:test";
+import { after, before, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Refused } from "triumvir";
+import { TestServer } from "triumvir/testing";
 import { declareCalls } from "./paths/calls.mjs";
 import { declareCourses } from "./paths/courses.mjs";
 import { declareStrict } from "./paths/strict.mjs";
-import { awaitHeartbeats, HOUR, kind, queued, results } from "./paths/world.mjs";
+import { awaitHeartbeats, enter, HOUR, kind, queued, results } from "./paths/world.mjs";
 import * as shop from "./shop.mjs";
 
 const { described, ending, gate, ignore, raise, until, workersStopped, working } = shop;
+enter(shop.cluster.replicas);
+
+describe("paths in the test server", { concurrency: true }, () => {
+  let server;
+  before(async () => enter((server = await TestServer.start()).replicas));
+  after(() => (enter(shop.cluster.replicas), workersStopped().then(() => server.stop())));
+  declareCourses();
+  declareCalls();
+  declareStrict();
+});
 
 describe("paths in a cluster", { concurrency: true }, () => {
   after(workersStopped);

@@ -169,6 +169,7 @@ export async function of634e3262(hasGift: boolean): Promise<"done" | "undone"> {
     stuck: 4,
     done: 5,
     undone: 6,
+    terminated: 7,
   };
   await saga.signal("approved", words[(await saga.describe()).state]);
   return saga.wait();

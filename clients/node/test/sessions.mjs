@@ -283,6 +283,6 @@ if (isMysql) {
         db.query("select current_setting('transaction_isolation') || current_setting('lock_timeout')"),
       );
     };
-    assert.equal(await triumvir.transact((t) => t.at("orders", onePool(test), work)), "serializable5s");
+    assert.equal(await blockOn(onePool(test), work), "serializable5s");
   });
 }

@@ -29,6 +29,7 @@ const callbacks = {
 };
 const callbackPool = (name) => (isMysql ? mysql.createPool(settings(name)) : newPool(name));
 const connection = (name) => mysql.createConnection(settings(name));
+const connecting = (client) => (client.connect(), client);
 const single = { isSingle: true, close: isMysql ? (db) => db.destroy() : promises.close };
 
 /** The objects of pg and mysql2 that `LIBRARIES` lacks. */
@@ -37,7 +38,7 @@ const KINDS = {
   "a connection": {
     ...promises,
     ...single,
-    open: (name) => (isMysql ? connection(name).promise() : new pg.Client(settings(name)).connect()),
+    open: (name) => (isMysql ? connection(name).promise() : connecting(new pg.Client(settings(name)))),
   },
   ...(isMysql && { "a connection with callbacks": { ...single, ...callbacks, open: connection } }),
 };
@@ -55,10 +56,10 @@ class Stack {
     return t.at(name, work, options);
   }
 
-  /** MariaDB closes a single connection when its work is prepared, so this replaces a closed one. */
+  /** A cancelled statement closes a single connection, and so does MariaDB's PREPARE. This replaces a closed one. */
   database(name) {
     const db = this.databases[name];
-    const isClosed = this.isSingle && isMysql && (db.connection ?? db)._closing;
+    const isClosed = this.isSingle && (isMysql ? (db.connection ?? db)._closing : db._ending);
     return isClosed ? (this.databases[name] = guarded(this.library.open(name))) : db;
   }
 

@@ -8,7 +8,7 @@ import type { Transaction } from "../transaction/transaction.js";
 import type { Choice } from "./choice.js";
 import type { Heartbeats } from "./heartbeats.js";
 
-/** What every attempt has. `CallAttempt` adds the rest, so that a mock of this type needs no more. */
+/** What every attempt has. `CallAttempt` adds the rest. */
 export interface Call<Input = unknown> {
   /** The saga's name, `KIND/KEY`. */
   readonly saga: string;

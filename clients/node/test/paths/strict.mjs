@@ -2,8 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { described, ending, ignore, mistake, working } from "../helpers.mjs";
-import { client as other } from "../shop.mjs";
+import { described, ending, ignore, mistake, newClient, working } from "../helpers.mjs";
 import { client, kind, queued, results } from "./world.mjs";
 
 /** Returns a kind whose sagas queue signals, and the one with the key 1. */
@@ -24,7 +23,7 @@ export function declareStrict() {
       [() => saga.cancel(), /`onCommit`.*`independent`/],
     ]) {
       await assert.rejects(client.transact(send), mistake(advice));
-      await assert.rejects(other().transact(send), mistake(advice));
+      await assert.rejects(newClient({ replicas: client.cluster.replicas.all }).transact(send), mistake(advice));
       await assert.rejects(client.transact(() => send().catch(ignore)), mistake(advice));
       // Without an `await`, the rejection does not end the process.
       await assert.rejects(client.transact(() => void send()), mistake(advice));

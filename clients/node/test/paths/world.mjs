@@ -1,10 +1,16 @@
-// What the tests in this directory share.
+// A cluster and the test server run the tests in this directory, one after the other.
 
 import assert from "node:assert/strict";
 import { Refused } from "triumvir";
-import { described, ending, raise, triumvir as client } from "../shop.mjs";
+import { described, ending, newClient, raise } from "../helpers.mjs";
 
-export { client };
+export let client;
+
+/** Lets the following tests use these replicas. */
+export function enter(replicas) {
+  client = newClient({ replicas });
+}
+
 export const HOUR = 3_600_000;
 export const refuse = () => raise(new Refused("no"));
 export const stuck = async (saga) => (await described(await saga, ({ state }) => state === "stuck")).stuck;
