@@ -35,7 +35,7 @@ def dead_replica():
 
 
 @pytest.mark.parametrize(
-    ("driver", "form"), [("asyncmy", "session"), ("aiomysql", "connection"), ("asyncmy", "pool without a limit")]
+    ("driver", "form"), [("asyncmy", "session"), ("aiomysql", "connection"), ("asyncmy", "connection")]
 )
 def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
     async def write():
@@ -48,8 +48,6 @@ def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
             await asyncio.sleep(0.01)
         for task in tasks:
             task.cancel()
-        while has_limit and engine.pool.checkedout():
-            await asyncio.sleep(0.01)
         return tasks
 
     async def main():
@@ -65,9 +63,8 @@ def test_no_work_begins_while_16_sessions_are_left_waiting(driver, form):
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
         await engine.dispose()
 
-    has_limit = form != "pool without a limit"
-    pool = {"poolclass": NullPool} if not has_limit else {"pool_size": 8, "max_overflow": 0}
-    engine = create_async_engine(f"mysql+{driver}://shop@127.0.0.1:{servers.MYSQL['port']}/orders", **pool)
+    # A pool with a limit keeps the connections that wait, and so bounds them by itself.
+    engine = create_async_engine(f"mysql+{driver}://shop@127.0.0.1:{servers.MYSQL['port']}/orders", poolclass=NullPool)
     client = AsyncTriumvir(databases={"orders": async_sessionmaker(engine) if form == "session" else engine})
     asyncio.run(main())
     assert servers.left_prepared() == []

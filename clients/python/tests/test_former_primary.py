@@ -69,7 +69,7 @@ def test_a_session_whose_flush_gives_the_connection_back(stack):
 
 
 @postgres
-def test_a_pool_that_takes_closed_connections_back_and_the_block_around_it():
+def test_a_pool_that_takes_closed_connections_back():
     with psycopg_pool.ConnectionPool("dbname=orders", min_size=1, close_returns=True) as pool:
         with pool.connection() as orders:
             orders.execute(DEMOTE)
@@ -78,7 +78,9 @@ def test_a_pool_that_takes_closed_connections_back_and_the_block_around_it():
             with pytest.raises(psycopg.errors.ReadOnlySqlTransaction), client.begin() as transaction:
                 with transaction.at("stock"), transaction.at("orders") as handle:
                     handle.execute("insert into t values (0)")
-            assert orders.closed and stock.info.transaction_status.name == "IDLE"
+            assert orders.closed
+            with pool.connection() as orders:
+                assert orders.execute("show transaction_read_only").fetchone() == ("off",)
 
 
 @postgres

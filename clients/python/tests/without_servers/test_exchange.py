@@ -59,14 +59,13 @@ def test_the_client_pauses_after_it_has_asked_all_replicas(monkeypatch):
     assert replicas.asked() == "abc"
 
 
-def test_a_slow_cancel_is_sent_again_with_the_same_id(monkeypatch):
+def test_a_slow_cancel_is_not_sent_again(monkeypatch):
     monkeypatch.setattr(sending, "HEDGE", 0)
     replicas = Replicas(lambda _: None)
     steps = Requests(replicas.cluster).cancel("cart/1")
     while next(steps).seconds is not None:
         pass
-    [path] = {request.path for request in replicas.requests}
-    assert replicas.asked() == "abc" and path.startswith("/v1/sagas/cart/1/cancel?id=")
+    assert replicas.asked() == "a"
 
 
 def test_an_error_that_says_applied_is_no_refusal():

@@ -31,8 +31,9 @@ class Requests:
         )
 
     def cancel(self, name: str) -> Steps[Document]:
-        # The id keeps a retry from undoing the saga's successor.
-        return self._change("POST", f"{path(name)}/cancel?id={uuid.uuid4().hex}", "{}")
+        # The id keeps a retry from undoing the saga's successor. Tries that overlap would leave a refusal in doubt.
+        where = f"{path(name)}/cancel?id={uuid.uuid4().hex}"
+        return self._ask(Exchange("change", "", "{}", self._cluster.patience, path=where, may_overlap=False))
 
     def describe(self, name: str, wait: float, patience: float) -> Steps[Document]:
         where = path(name) + waiting(wait)
