@@ -160,6 +160,9 @@ func TestBehindAPooler(t *testing.T) {
 		s.stock.Close()
 		s.orders, s.stock = s.library.Open(dsn("orders")+pooler, 1), s.library.Open(dsn("stock")+pooler, 1)
 		s.Client = must(triumvir.New(s.config()))
+		// For a parameter, pgx would prepare a statement, which this pooler cannot keep.
+		s.orders.Write = func(ctx Context, n int64) error { return s.orders.Exec(ctx, row(n).insert()) }
+		s.stock.Write = func(ctx Context, n int64) error { return s.stock.Exec(ctx, row(n).insert()) }
 		s.endsEarly("a rollback", "select 1; rollback")
 		s.commits(nil)
 	})

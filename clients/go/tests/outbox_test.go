@@ -217,7 +217,7 @@ func TestTheServerRelaysCommittedRowsAtTheirTime(t *testing.T) {
 	ctx, db := limited(t), libraries.All[0].Open(dsn("relayed"), 1)
 	t.Cleanup(db.Close)
 	ok(t, db.Exec(ctx, run(t, "triumvir", "outbox", "table", "postgres")))
-	ok(t, db.Exec(ctx, "alter table triumvir_outbox add column if not exists not_before timestamptz"))
+	ok(t, db.Exec(ctx, run(t, "triumvir", "outbox", "migration", "postgres")))
 	server := triumvirtest.NewServer(t, triumvirtest.Outbox("relayed", "saga.order"),
 		triumvirtest.Participant("relayed", os.ExpandEnv("postgres://$PGUSER@$PGHOST:$PGPORT/relayed")))
 	order := server.Client(nil).Saga("order")
