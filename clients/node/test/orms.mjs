@@ -176,7 +176,7 @@ test("Kysely: a version without `getExecutor` is refused", async () => {
   await assert.rejects(atOrders({ client: client({ databases: { orders } }) }, ignore), /version of Kysely/);
 });
 
-test("Drizzle: the handle works in any context, and takes no other query", async (test) => {
+test("Drizzle: the handle works in any context, and takes no other query", async () => {
   const [n, db, elsewhere] = [nextNumber(), Drizzle.databases.orders, AsyncLocalStorage.snapshot()];
   const mine = (handle) => handle.select().from(table).where(eq(table.n, n));
   const work = async (handle) => {
