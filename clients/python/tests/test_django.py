@@ -23,7 +23,7 @@ from django.urls import path
 from project import Item, Order
 
 from triumvir import AlreadyDone, AsyncTriumvir, Conflict, NotPrepared, Triumvir
-from triumvir.django import atomic, client, current, non_atomic_requests
+from triumvir.django import BackendMixin, atomic, client, current, non_atomic_requests
 from triumvir.testing import Fake
 
 pytestmark = pytest.mark.usefixtures("triumvir_cluster")
@@ -387,6 +387,24 @@ def test_a_database_without_the_mixin_is_refused(shop, alias):
     finally:
         connections[alias] = own
     assert shop.orders() == []
+
+
+def test_a_project_can_test_with_sqlite(triumvir_fake):
+    class DatabaseWrapper(BackendMixin, load_backend("django.db.backends.sqlite3").DatabaseWrapper):
+        pass
+
+    own = connections["stock"]
+    connections["stock"] = lite = DatabaseWrapper({**own.settings_dict, "NAME": ":memory:"}, "stock")
+    try:
+        lite.cursor().execute("create table t (n)")
+        with atomic("stock"):
+            lite.cursor().execute("insert into t values (1)")
+        with pytest.raises(NotPrepared, match="COMMIT"), atomic("stock"):
+            lite.cursor().execute("insert into t values (2)")
+            lite.connection.commit()
+        assert lite.cursor().execute("select n from t").fetchall() == [(1,)]
+    finally:
+        connections["stock"] = own
 
 
 def test_an_async_step_writes_through_sync_to_async(shop):
