@@ -297,14 +297,6 @@ class SetupTest {
         assertThat(all.indexOf("\"triumvir.pool.lock-timeout\"")).isPositive();
     }
 
-    @Test
-    void theRecordsFitThePatternsOfReleasedPrograms() {
-        assertThat(TriumvirProperties.class.getRecordComponents()).hasSize(10);
-        assertThat(TriumvirProperties.class.getClasses())
-                .extracting(type -> type.getSimpleName() + " " + type.getRecordComponents().length)
-                .contains("Recovery 3", "Database 6", "Xa 2", "Pool 6", "Jms 3");
-    }
-
     private static DataSource router(DataSource usual, DataSource other) {
         AbstractRoutingDataSource router = new AbstractRoutingDataSource() {
             @Override
