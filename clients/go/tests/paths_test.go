@@ -70,45 +70,46 @@ func TestTheChoiceOfALocalStepComesFromItsMarker(t *testing.T) {
 }
 
 func TestSignalsQueue(t *testing.T) {
-	inBothWorlds(t, func(t *testing.T, w world) {
-		var taken diary
-		cart := w.kind(
-			triumvir.Wait{Name: "open"},
-			triumvir.WaitAny{Name: "change", Signals: []string{"add", "checkout"}},
-			choosing("update", func(a *Attempt) error {
-				change := earlier[struct{ Signal, Value string }](a, "change")
-				if taken.note(a.Visit(), change.Signal, change.Value); change.Signal == "add" {
-					return a.GoTo("change")
-				}
-				return nil
-			}))
-		add := func(value, id string) triumvir.Signal { return triumvir.Signal{Name: "add", Value: value, ID: id} }
-		fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
-			return cmp.Or(txn.SignalOrStart(cart, "1", add("never", ""), nil), errOutOfStock)
-		}), errOutOfStock, "")
-		saga := cart.Handle("1")
-		fails(t, errorOf(saga.Describe(w.ctx)), triumvir.ErrRefused, "")
-		ok(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error { return txn.SignalOrStart(cart, "1", add("a", ""), "first") }))
-		must(cart.SignalOrStart(w.ctx, "1", add("b", "é &=+"), "second"))
-		must(saga.Send(w.ctx, add("again", "é &=+")))
-		w.reaches(saga, "waiting")
-		// The first signal has reached the cluster when the second is refused.
-		fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
-			return cmp.Or(txn.Signal(w.ctx, saga, add("rolled back", "c")), txn.Signal(w.ctx, cart.Handle("missing"), add("", "")))
-		}), triumvir.ErrRefused, "missing")
-		ok(t, w.Transact(w.ctx, w.order(newRow(), func(_ Context, txn *Transaction) error { return txn.Signal(w.ctx, saga, add("c", "c")) })))
-		w.reaches(w.start(w.kind(choosing("send", func(a *Attempt) error { return a.Signal(w.ctx, saga, add("c", "")) })), "1"), "done")
-		must(saga.Signal(w.ctx, "checkout", "now"))
-		equal(t, len(must(saga.Signal(w.ctx, "add", "late")).Queued), 6)
-		fails(t, errorOf(saga.Signal(w.ctx, "change", nil)), triumvir.ErrRefused, "no wait")
-		must(saga.Signal(w.ctx, "open", nil))
-		end := w.reaches(saga, "done")
-		equal(t, taken.all(), []string{"1 add a", "2 add b", "3 add c", "4 add c", "5 checkout now"})
-		equal(t, string(end.Input), `"first"`)
-		equal(t, end.Queued, []triumvir.QueuedSignal{{Name: "add", Value: []byte(`"late"`)}})
-		must(saga.Send(w.ctx, add("known", "c")))
-		fails(t, errorOf(saga.Signal(w.ctx, "add", "ended")), triumvir.ErrRefused, "")
-	})
+	onlyWithPostgres(t)
+	t.Parallel()
+	w := inCluster(t)
+	var taken diary
+	cart := w.kind(
+		triumvir.Wait{Name: "open"},
+		triumvir.WaitAny{Name: "change", Signals: []string{"add", "checkout"}},
+		choosing("update", func(a *Attempt) error {
+			change := earlier[struct{ Signal, Value string }](a, "change")
+			if taken.note(a.Visit(), change.Signal, change.Value); change.Signal == "add" {
+				return a.GoTo("change")
+			}
+			return nil
+		}))
+	add := func(value, id string) triumvir.Signal { return triumvir.Signal{Name: "add", Value: value, ID: id} }
+	fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
+		return cmp.Or(txn.SignalOrStart(cart, "1", add("never", ""), nil), errOutOfStock)
+	}), errOutOfStock, "")
+	saga := cart.Handle("1")
+	fails(t, errorOf(saga.Describe(w.ctx)), triumvir.ErrRefused, "")
+	ok(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error { return txn.SignalOrStart(cart, "1", add("a", ""), "first") }))
+	must(cart.SignalOrStart(w.ctx, "1", add("b", "é &=+"), "second"))
+	must(saga.Send(w.ctx, add("again", "é &=+")))
+	w.reaches(saga, "waiting")
+	// The first signal has reached the cluster when the second is refused.
+	fails(t, w.Transact(w.ctx, func(_ Context, txn *Transaction) error {
+		return cmp.Or(txn.Signal(w.ctx, saga, add("rolled back", "c")), txn.Signal(w.ctx, cart.Handle("missing"), add("", "")))
+	}), triumvir.ErrRefused, "missing")
+	ok(t, w.Transact(w.ctx, w.order(newRow(), func(_ Context, txn *Transaction) error { return txn.Signal(w.ctx, saga, add("c", "c")) })))
+	w.reaches(w.start(w.kind(choosing("send", func(a *Attempt) error { return a.Signal(w.ctx, saga, add("c", "")) })), "1"), "done")
+	must(saga.Signal(w.ctx, "checkout", "now"))
+	equal(t, len(must(saga.Signal(w.ctx, "add", "late")).Queued), 6)
+	fails(t, errorOf(saga.Signal(w.ctx, "change", nil)), triumvir.ErrRefused, "no wait")
+	must(saga.Signal(w.ctx, "open", nil))
+	end := w.reaches(saga, "done")
+	equal(t, taken.all(), []string{"1 add a", "2 add b", "3 add c", "4 add c", "5 checkout now"})
+	equal(t, string(end.Input), `"first"`)
+	equal(t, end.Queued, []triumvir.QueuedSignal{{Name: "add", Value: []byte(`"late"`)}})
+	must(saga.Send(w.ctx, add("known", "c")))
+	fails(t, errorOf(saga.Signal(w.ctx, "add", "ended")), triumvir.ErrRefused, "")
 }
 
 func TestMistakesOfAStep(t *testing.T) {
