@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::try_join;
-use triumvir_client::Attempt;
+use triumvir_client::{TxnId, prepared};
 use triumvir_testkit::{Cluster, Postgres};
 use triumvir_transport::Role;
+use triumvir_wire::document::branch::Branch;
 
 use crate::closed_loop::{self, Times};
 use crate::databases::{Connection, DATABASES, client_of, server};
@@ -42,7 +43,7 @@ pub(crate) struct Args {
     times: Times,
 }
 
-/// The Rust client. With the guard, which the packages send too, it is used as the manual shows.
+/// The Rust client. With the guard, which the packages send too, it sends the same statements as they do.
 #[derive(Clone)]
 struct Rust {
     application: Arc<Application>,
@@ -59,16 +60,19 @@ impl closed_loop::Client for Rust {
             stock,
             cluster,
         } = &*self.application;
-        let work = |attempt| async move {
-            try_join!(guarded(orders, &attempt), guarded(stock, &attempt)).map(drop)
-        };
-        cluster.transact(work).await?;
+        let txn = cluster.draw_txn();
+        try_join!(guarded(orders, txn), guarded(stock, txn))?;
+        let transaction = cluster
+            .transaction()
+            .id(txn)
+            .at(orders.database, prepared());
+        transaction.at(stock.database, prepared()).commit().await?;
         Ok(())
     }
 }
 
-async fn guarded(connection: &Connection, attempt: &Attempt) -> Result<(), tokio_postgres::Error> {
-    let branch = attempt.postgres(connection.database);
+async fn guarded(connection: &Connection, txn: TxnId) -> Result<(), tokio_postgres::Error> {
+    let branch = Branch::postgres(connection.database, txn, "");
     let first = format!("begin;{}", branch.first.join(";"));
     connection
         .insert_between(&first, &branch.last.join(";"))

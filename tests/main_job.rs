@@ -1,5 +1,5 @@
 //! The product's main job, deployed as the README teaches: three replicas that host the adapters of two PostgreSQL
-//! databases. `cargo xtask test` runs these tests with the demo's program, which has no failpoints.
+//! databases. `cargo xtask test` runs these tests with a program that has no optional adapter.
 
 #[path = "main_job/readme.rs"]
 mod readme;
@@ -7,10 +7,10 @@ mod readme;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use triumvir_client::{
-    CommitError, SagaPlan, SagaState, SagaStep, StepAttempt, StepError, draw_txn,
+    CommitError, SagaPlan, SagaState, SagaStep, StepAttempt, StepError, draw_txn, prepared,
 };
 use triumvir_testkit::{Postgres, Psql};
-use triumvir_tests::{DEADLINE, PARTICIPANTS, Setup, Shop, replicas};
+use triumvir_tests::{DEADLINE, PARTICIPANTS, Setup, Shop, gid, replicas};
 
 async fn open_shop() -> anyhow::Result<Shop> {
     Shop::open_with(Setup::new().hosted(&PARTICIPANTS)).await
@@ -115,7 +115,9 @@ async fn purchase(step: StepAttempt, psql: &Psql) -> Result<Value, StepError> {
         _ if step.results["card"] == "bad" => return Err(StepError::Refused("declined".into())),
         _ => ("orders", "insert into orders default values"),
     };
-    let statements = ["set role app", "begin", work, &step.prepare(database)];
+    step.at(database, prepared());
+    let prepare = format!("prepare transaction '{}'", gid(database, step.txn()));
+    let statements = ["set role app", "begin", work, &prepare];
     psql.run(database, &statements).await?;
     Ok(Value::Null)
 }

@@ -185,10 +185,5 @@ async fn new_ids_are_above_the_horizon_after_the_clocks_were_set_back() -> anyho
         .at("stock", put("a", "c"))
         .commit()
         .await?;
-    let prepared = client.transact(|attempt| async move {
-        attempt.at("stock", put("a", "d"));
-        Ok::<_, std::io::Error>(())
-    });
-    prepared.await?;
     Ok(())
 }

@@ -105,7 +105,7 @@ async fn shelved_outcomes_survive_a_transfer_a_crash_and_a_restore() -> anyhow::
     system.restart_missing().await?;
     system.wait_settled().await?;
     ensure!(listed(&client).await?.iter().eq(told.keys()));
-    let commits = client.list_committed(1000).await?.context("no commits")?;
+    let commits = client.list_committed(1000).await?;
     ensure!(commits.transactions.len() == told.len() / 5 * 4);
     let (old, _) = told.iter().find(|(_, is)| **is).context("no commit")?;
     order(&client, *old, "book").commit().await?;

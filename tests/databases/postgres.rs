@@ -23,4 +23,3 @@ mod restore;
 mod server;
 mod settings;
 mod statements;
-mod transact;

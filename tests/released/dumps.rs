@@ -94,7 +94,7 @@ pub(super) fn application(
         .arg(replicas.join(","))
         .args(databases.urls())
         .args(args)
-        .env("PYTHONPATH", path("clients/python/src"))
+        .env("PYTHONPATH", path("clients/python/client/src"))
         .kill_on_drop(true);
     Ok(program)
 }

@@ -207,7 +207,7 @@ impl Interfaces {
     fn add_python(&mut self) -> anyhow::Result<()> {
         let line = python("clients/python/tests/interface.py")?;
         let mut describe = std::process::Command::new(&line[0]);
-        describe.env("PYTHONPATH", path("clients/python/src"));
+        describe.env("PYTHONPATH", path("clients/python/client/src"));
         let output = describe.arg("-B").arg(&line[1]).output()?;
         ensure!(output.status.success(), "{output:?}");
         self.0

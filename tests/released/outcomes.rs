@@ -43,7 +43,7 @@ async fn open(archive: &Path) -> anyhow::Result<()> {
         ensure!(outcome == Some(Outcome::Committed), "{txn}: {outcome:?}");
     }
     let commits = system.client.list_committed(1000).await?;
-    ensure!(commits.context("no list")?.transactions.len() == txns().count());
+    ensure!(commits.transactions.len() == txns().count());
     Ok(())
 }
 

@@ -4,7 +4,6 @@
 //! feature level. `cargo xtask upgrade` runs the same tests between two real revisions: then [`EARLIER`]
 //! names the binary of the earlier one.
 
-mod hosting;
 mod workers;
 
 use std::cell::Cell;

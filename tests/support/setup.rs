@@ -47,7 +47,6 @@ impl Setup {
     pub fn production() -> Self {
         let mut config = ClusterConfig::new(shell::binary()).with_participants(PARTICIPANTS);
         config.deadline = DEADLINE;
-        config.shares_ports = true;
         let form = Form::default();
         Self { config, form }
     }
@@ -106,7 +105,6 @@ impl Setup {
     #[must_use]
     pub fn binary(mut self, binary: PathBuf) -> Self {
         self.config.binary = binary;
-        self.config.shares_ports = false;
         self
     }
 

@@ -6,12 +6,13 @@
 //! - The library would keep the socket of a dropped connection, and spin, until the broker answers.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use fe2o3_amqp::types::definitions::Error;
 use fe2o3_amqp::types::messaging::DeliveryState;
 use fe2o3_amqp::types::performatives::{Close, Disposition, Open};
 use fe2o3_amqp::types::primitives::Value;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::io::{BufReader, DuplexStream, copy_buf, duplex, split};
 use tokio::sync::SetOnce;
@@ -119,7 +120,7 @@ async fn next_frame(broker: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>
 
 impl Heard {
     pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock()
     }
 
     /// Waits for a call of the library, or says why the socket is closed. The library would wait for an answer forever.

@@ -28,8 +28,6 @@ pub mod password;
 mod rounds;
 mod service;
 mod sql;
-#[doc(hidden)]
-pub mod text;
 mod unresolved;
 #[doc(hidden)]
 pub mod unwind;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
@@ -10,6 +10,7 @@ use futures::channel::oneshot;
 use futures::future::Shared;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -168,7 +169,7 @@ impl PasswordCommand {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -186,17 +187,19 @@ async fn read(child: &mut Child) -> Printed {
         let what = format!("has failed ({status}). Run it by hand to see why");
         return Err(failed(&what));
     }
-    match std::str::from_utf8(&bytes).map(password_in) {
+    match triumvir_wire::text::decode(&bytes)
+        .as_deref()
+        .map(password_in)
+    {
         Ok(line) if !line.is_empty() && !line.contains(['\n', '\0']) => Ok(line.to_owned()),
         _ => Err(failed("must print exactly one line of text")),
     }
 }
 
-/// The password in the text of a file or a command: without a byte order mark, and without the end of the line.
+/// The password in the text of a file or a command: without the end of the line.
 #[must_use]
 pub fn password_in(text: &str) -> &str {
-    text.trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
+    text.trim_end_matches('\n')
 }
 
 fn failed(what: &str) -> String {

@@ -2,8 +2,8 @@
 //! operator must find out how they ended.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_participant::TxnId;
 
 use triumvir_protocol::Decision;
@@ -102,6 +102,6 @@ impl Unresolved {
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

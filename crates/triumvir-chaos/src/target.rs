@@ -1,9 +1,10 @@
 //! The cluster of a run: its replicas and participants, and whether they are healthy.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use triumvir_client::{Client, Code, Credentials, StatusResponse, sql};
 use triumvir_terminal::exit::Exit;
@@ -65,14 +66,11 @@ impl Address {
     }
 
     pub(crate) fn get(&self) -> String {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 
     fn set(&self, address: &str) {
-        address.clone_into(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        address.clone_into(&mut self.0.lock());
     }
 }
 

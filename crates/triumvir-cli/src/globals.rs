@@ -159,7 +159,7 @@ impl Globals {
     pub(crate) fn find_replicas(&mut self, matches: &ArgMatches) {
         if matches.value_source("replicas") == Some(ValueSource::DefaultValue)
             && let Some(tls) = self.tls.as_deref().filter(|tls| !tls.is_empty())
-            && let Ok(text) = crate::settings::read_text(&Path::new(tls).join(ADDRESSES))
+            && let Ok(text) = crate::settings::read_text(Path::new(tls).join(ADDRESSES))
         {
             self.replicas = text.replace('\n', ",");
         }

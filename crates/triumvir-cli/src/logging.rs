@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::field::MakeExt as _;
 use tracing_subscriber::fmt::{self, format};
@@ -57,7 +57,7 @@ struct Recent;
 impl Write for Recent {
     /// Each call has one whole line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = RECENT.lock();
         if recent.len() >= RECENT_MAX {
             recent.pop_front();
         }
@@ -72,7 +72,7 @@ impl Write for Recent {
 
 /// The latest log lines, the oldest first.
 pub(crate) fn recent() -> Vec<String> {
-    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let recent = RECENT.lock();
     recent.iter().cloned().collect()
 }
 

@@ -42,7 +42,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The cluster did not answer, or lacks the feature level.
+    /// The cluster did not answer.
     pub async fn log_out(&self, request: v1::LogOutRequest) -> Result<(), Failure> {
         let send = |link, request| async move { AccessClient::new(link).log_out(request).await };
         self.change(request, send).await.map(drop)

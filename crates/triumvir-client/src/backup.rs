@@ -10,7 +10,6 @@ use triumvir_wire::{Code, Failure, v1};
 
 use crate::Client;
 use crate::call::{CallError, call};
-use crate::losses::or_default;
 use crate::stub::timed;
 
 /// Before a backup that has broken off is begun again.
@@ -63,9 +62,8 @@ impl Client {
     ///
     /// No replica answered in time.
     pub async fn report_backup(&self) -> Result<(), Failure> {
-        let send = |link, request| async move {
-            or_default(ClusterClient::new(link).report_backup(request).await)
-        };
+        let send =
+            |link, request| async move { ClusterClient::new(link).report_backup(request).await };
         self.change(v1::ReportBackupRequest {}, send)
             .await
             .map(drop)

@@ -247,20 +247,18 @@ impl Client {
         .await
     }
 
-    /// Lists the latest commits that have ended, at most `limit`, oldest first. `None` if a replica of an earlier version
-    /// has answered, which cannot list them.
+    /// Lists the latest commits that have ended, at most `limit`, oldest first.
     ///
     /// # Errors
     ///
     /// The cluster did not answer.
-    pub async fn list_committed(&self, limit: u32) -> Result<Option<v1::ListResponse>, Failure> {
+    pub async fn list_committed(&self, limit: u32) -> Result<v1::ListResponse, Failure> {
         let request = v1::ListRequest {
             committed: true,
             limit,
             ..v1::ListRequest::default()
         };
-        let listed = self.list_as(request).await?;
-        Ok(listed.committed.then_some(listed))
+        self.list_as(request).await
     }
 
     async fn list_as(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Failure> {

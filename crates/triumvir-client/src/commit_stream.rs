@@ -3,9 +3,9 @@
 //! waiting callers get its error.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::{mpsc, oneshot};
@@ -70,7 +70,7 @@ impl CommitStream {
     }
 
     fn sender(&self, channel: Link) -> mpsc::Sender<Waiting> {
-        let mut known = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.waiting.lock();
         if let Some(sender) = known.as_ref().filter(|sender| !sender.is_closed()) {
             return sender.clone();
         }

@@ -1,8 +1,8 @@
 //! New transaction ids.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use triumvir_protocol::TxnId;
 use uuid::Uuid;
@@ -44,7 +44,7 @@ pub(crate) struct Ids {
 impl Ids {
     pub(crate) fn draw(&self) -> TxnId {
         let txn = draw_txn();
-        let lowest = *self.lowest.lock().unwrap_or_else(PoisonError::into_inner);
+        let lowest = *self.lowest.lock();
         let Some((lowest, since)) = lowest else {
             return txn;
         };
@@ -59,7 +59,7 @@ impl Ids {
     /// New ids lie above `horizon` from now on.
     pub(crate) fn stay_above(&self, horizon: TxnId) {
         let lowest = Some((horizon.millis() + 1, Instant::now()));
-        *self.lowest.lock().unwrap_or_else(PoisonError::into_inner) = lowest;
+        *self.lowest.lock() = lowest;
     }
 }
 

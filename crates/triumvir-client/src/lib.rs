@@ -58,7 +58,6 @@ mod sagas;
 mod silence;
 mod status;
 mod stub;
-mod transact;
 mod transaction;
 mod turns;
 mod value;
@@ -85,7 +84,6 @@ pub use sagas::{
     ListSagasRequest, SagaPlan, SagaSignal, SagaSkip, SagaStep, Sagas, ScheduleOptions,
     StepAttempt, StepError,
 };
-pub use transact::{Attempt, TransactError};
 pub use transaction::{Transaction, Wait};
 pub use value::Value;
 pub use watch::{Watch, WatchEvent};

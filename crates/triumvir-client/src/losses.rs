@@ -1,6 +1,5 @@
 //! Calls about commits that a participant's store may have lost.
 
-use tonic::Response;
 use triumvir_wire::v1::cluster_client::ClusterClient;
 use triumvir_wire::v1::journals_client::JournalsClient;
 use triumvir_wire::{Failure, v1};
@@ -8,21 +7,19 @@ use triumvir_wire::{Failure, v1};
 use crate::Client;
 
 impl Client {
-    /// Records that a participant's store may have lost commits. The adapter of a database calls this. Returns false if
-    /// the cluster cannot record that until all replicas are upgraded.
+    /// Records that a participant's store may have lost commits. The adapter of a database calls this.
     ///
     /// # Errors
     ///
     /// It is unknown whether this was recorded. Retrying is safe.
-    pub async fn report_loss(&self, cluster: &str, loss: v1::Loss) -> Result<bool, Failure> {
+    pub async fn report_loss(&self, cluster: &str, loss: v1::Loss) -> Result<(), Failure> {
         let request = v1::ReportLossRequest {
             cluster: cluster.to_owned(),
             loss: Some(loss),
         };
-        let send = |link, request| async move {
-            or_default(ClusterClient::new(link).report_loss(request).await)
-        };
-        Ok(self.change(request, send).await?.recorded)
+        let send =
+            |link, request| async move { ClusterClient::new(link).report_loss(request).await };
+        self.change(request, send).await.map(drop)
     }
 
     /// Stops showing the commits that the store of `participant` may have lost. Returns them, if there were any.
@@ -59,19 +56,5 @@ impl Client {
             v1::JournalAction::Inspect | v1::JournalAction::List => self.read(order, send).await,
             _ => self.change(order, send).await,
         }
-    }
-}
-
-/// The empty answer in place of the refusal of an earlier release, which does not know the method.
-pub(crate) fn or_default<T: Default>(
-    answer: Result<Response<T>, tonic::Status>,
-) -> Result<Response<T>, tonic::Status> {
-    use tonic::Code::{PermissionDenied, Unimplemented};
-    match answer {
-        // With certificates, a method without a row in the table of permissions is denied.
-        Err(status) if matches!(status.code(), Unimplemented | PermissionDenied) => {
-            Ok(Response::new(T::default()))
-        }
-        answer => answer,
     }
 }

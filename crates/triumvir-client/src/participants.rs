@@ -60,12 +60,12 @@ impl Client {
     }
 
     /// Lets the participant `name` refuse new transactions, or accept them again if `drained` is false. If it is away,
-    /// it does so as soon as it is back. Returns whether the cluster has recorded that; during an upgrade it cannot.
+    /// it does so as soon as it is back.
     ///
     /// # Errors
     ///
     /// The cluster did not answer, or there is no such participant. Repeating the call is safe.
-    pub async fn drain_participant(&self, name: &str, drained: bool) -> Result<bool, Failure> {
+    pub async fn drain_participant(&self, name: &str, drained: bool) -> Result<(), Failure> {
         let request = v1::DrainParticipantRequest {
             name: name.to_owned(),
             drained,
@@ -73,6 +73,6 @@ impl Client {
         let send = |link, request| async move {
             ClusterClient::new(link).drain_participant(request).await
         };
-        Ok(self.change(request, send).await?.recorded)
+        self.change(request, send).await.map(drop)
     }
 }

@@ -1,9 +1,10 @@
 //! The replicas that a client knows, with one connection for each, and the choice of the next one
 //! to call.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use triumvir_transport::{Credentials, Expected, Link, Target, Timeouts};
@@ -11,7 +12,6 @@ use triumvir_wire::{Address, Code, Failure};
 
 use crate::BuildError;
 use crate::commit_stream::CommitStream;
-use crate::down::Suspects;
 use crate::id::Ids;
 use crate::silence::Silence;
 
@@ -41,7 +41,6 @@ pub(crate) struct Replicas {
     /// The process to which the replicas relay all calls: its address, and who must answer there.
     relay: Option<(String, Expected)>,
     pub(crate) ids: Ids,
-    pub(crate) suspects: Suspects,
 }
 
 #[derive(Debug)]
@@ -95,7 +94,6 @@ impl Replicas {
             probed: None,
             relay: None,
             ids,
-            suspects: Suspects::default(),
         })
     }
 
@@ -206,7 +204,7 @@ impl Replicas {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

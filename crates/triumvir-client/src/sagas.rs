@@ -20,7 +20,6 @@ use triumvir_transport::Link;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::sagas_client::SagasClient;
 use triumvir_wire::v1::{self, SagaDescription};
-use triumvir_wire::versions::DEPLOY_LEVEL;
 use triumvir_wire::{ApiError, Code, Failure, ids, limits};
 
 pub use self::operators::{ListSagasRequest, SagaSkip};
@@ -72,7 +71,7 @@ impl Client {
 
 impl<'a> Sagas<'a> {
     /// Names the span of the caller, as a W3C `traceparent`. The sagas that it then starts, also with a signal, hand it to their
-    /// steps as [`StepAttempt::trace_parent`]. It is ignored unless it is sampled, and below feature level 12.
+    /// steps as [`StepAttempt::trace_parent`]. It is ignored unless it is sampled.
     #[must_use]
     pub fn trace_parent(self, trace_parent: &'a str) -> Self {
         Self {
@@ -179,9 +178,6 @@ impl<'a> Sagas<'a> {
         self,
         request: v1::ListSagasRequest,
     ) -> Result<v1::ListSagasResponse, Failure> {
-        if request.newest || !request.prefix.is_empty() {
-            self.require_level("a search by prefix or by age").await?;
-        }
         let send = |mut stub: Stub, request| async move { stub.list(request).await };
         self.call(request, Duration::ZERO, Code::NoAnswer, send)
             .await
@@ -193,7 +189,7 @@ impl<'a> Sagas<'a> {
     ///
     /// # Errors
     ///
-    /// [`Code::UnsupportedVersion`] below feature level 12.
+    /// The cluster did not answer, or the client may not read this kind.
     pub async fn find(
         self,
         kind: &str,
@@ -267,13 +263,12 @@ impl<'a> Sagas<'a> {
     ///
     /// # Errors
     ///
-    /// [`Code::SagaConflict`] if that plan does not fit. [`Code::UnsupportedVersion`] below feature level 12.
+    /// [`Code::SagaConflict`] if that plan does not fit.
     pub async fn move_to_current_plan(
         self,
         name: &str,
         because: &str,
     ) -> Result<SagaDescription, Failure> {
-        self.require_level("moving a saga").await?;
         let (name, because) = (name.into(), because.into());
         let send = |mut stub: Stub, request| async move { stub.r#move(request).await };
         self.change(v1::MoveSagaRequest { name, because }, send)
@@ -284,9 +279,8 @@ impl<'a> Sagas<'a> {
     ///
     /// # Errors
     ///
-    /// [`Code::SagaConflict`] if it is open. [`Code::UnsupportedVersion`] below feature level 12.
+    /// [`Code::SagaConflict`] if it is open.
     pub async fn erase(self, name: &str, because: &str) -> Result<SagaDescription, Failure> {
-        self.require_level("erasing a saga").await?;
         let (name, because) = (name.into(), because.into());
         let send = |mut stub: Stub, request| async move { stub.erase(request).await };
         self.change(v1::EraseSagaRequest { name, because }, send)
@@ -365,33 +359,6 @@ impl<'a> Sagas<'a> {
             stub.resolve(request).await
         })
         .await
-    }
-
-    /// Replicas of earlier releases ignore the fields that they do not know, so the client must ask first.
-    async fn require_level(self, what: &str) -> Result<(), Failure> {
-        let deadline = self.client.deadline();
-        loop {
-            let level = self
-                .client
-                .newest_status()
-                .await
-                .map(|status| status.feature_level);
-            let has_time = tokio::time::Instant::now() < deadline;
-            match level {
-                Ok(DEPLOY_LEVEL..) => return Ok(()),
-                // A replica that has just started has no level yet.
-                Ok(0) if has_time => {}
-                Ok(level) => {
-                    let why = format!(
-                        "{what} needs feature level {DEPLOY_LEVEL}, and the cluster has {level}"
-                    );
-                    return Err(Failure::new(Code::UnsupportedVersion, why));
-                }
-                Err(failure) if failure.is_retryable() && has_time => {}
-                Err(failure) => return Err(failure),
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
     }
 
     async fn change<M, T, F>(

@@ -1,6 +1,6 @@
 //! The turns in which the crate `triumvir` retries work after a lock timeout.
 //!
-//! No outcome depends on a turn, and released replicas have none. So each request is sent once, and its error is only logged.
+//! No outcome depends on a turn, so each request is sent once, and its error is only logged.
 
 use std::time::Duration;
 

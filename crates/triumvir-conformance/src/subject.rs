@@ -55,7 +55,8 @@ impl Subject {
             Failure::usage(format!("cannot use {}: {error}", path.display()))
                 .next("`triumvir conformance --example kv` prints a file that works")
         };
-        let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
+        let text =
+            triumvir_wire::text::read_text(path).map_err(|error| wrong(error.to_string()))?;
         toml::from_str(&text).map_err(|error| wrong(error.to_string()))
     }
 

@@ -256,13 +256,7 @@ impl Action {
             Self::Outbox(repair) => repair.act(source, look, entered).await,
             Self::Drain(name) | Self::Resume(name) => {
                 let drained = matches!(self, Self::Drain(_));
-                match client.drain_participant(name, drained).await? {
-                    true => Ok(()),
-                    false => Err(format!(
-                        "the cluster cannot record this for {name} below feature level 2"
-                    )
-                    .into()),
-                }
+                Ok(client.drain_participant(name, drained).await?)
             }
             Self::Remove(name) => {
                 if entered.typed.trim() != name.trim() {

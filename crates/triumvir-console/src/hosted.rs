@@ -4,7 +4,7 @@
 //! log has the person's name. The cookie counts only here, and never for the HTTP API.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use askama::Template;
@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Redirect, Response};
 use axum::routing::{any, get};
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use triumvir_client::{Client, Credentials};
@@ -24,7 +25,7 @@ use triumvir_wire::v1;
 
 use crate::cards::capital;
 use crate::site::{self, Site};
-use crate::source::{Source, lock};
+use crate::source::Source;
 
 const BASE: &str = "/console";
 /// With this prefix, browsers let no other host set a cookie, not even one of the same domain.
@@ -308,7 +309,7 @@ impl Hosted {
     }
 
     fn site(&self, person: &Identity) -> Result<Arc<Site>, String> {
-        let mut sites = lock(&self.sites);
+        let mut sites = self.sites.lock();
         sites.retain(|_, (used, site)| used.elapsed() < UNUSED || Arc::strong_count(site) > 1);
         let site = match sites.remove(person) {
             Some((_, site)) => site,

@@ -8,12 +8,10 @@ mod waiting;
 use std::time::SystemTime;
 
 use triumvir_client::{Failure, ListResponse, ReplicaStatus, StatusResponse};
-use triumvir_findings::Facts;
 use triumvir_terminal::{concerns, last_hour};
 use triumvir_wire::copies::CopiesView;
 use triumvir_wire::outside::OutsideView;
 use triumvir_wire::v1::{Finding, Latency, Minute, OutsideStatus};
-use triumvir_wire::versions::{DEPLOY_LEVEL, SAGA_LEVEL};
 
 pub(crate) use self::members::{Participant, Replica, ReplicaState};
 pub(crate) use self::sagas::SagaCounts;
@@ -32,10 +30,6 @@ pub(crate) struct Look {
     /// The holders and standbys, also of names that have never registered.
     pub(crate) copies: Vec<CopiesView>,
     pub(crate) outside: Vec<OutsideView>,
-    /// Whether the feature level allows sagas. An earlier version is not asked about them.
-    pub(crate) knows_sagas: bool,
-    /// Whether it allows to search, move and erase sagas, and to pause schedules.
-    pub(crate) finds_sagas: bool,
     pub(crate) sagas: SagaCounts,
     /// Whether a leader can get decisions stored by a majority.
     pub(crate) commits: bool,
@@ -70,8 +64,6 @@ impl Look {
             participants: members::participants(&statuses, best),
             copies: concerns::copies(best),
             outside: Vec::new(),
-            knows_sagas: best.is_some_and(|best| best.feature_level >= SAGA_LEVEL),
-            finds_sagas: best.is_some_and(|best| best.feature_level >= DEPLOY_LEVEL),
             sagas: SagaCounts::default(),
             commits: leader.is_some(),
             waiting: Vec::new(),
@@ -85,17 +77,11 @@ impl Look {
 
     /// Adds the findings, once the sagas are counted.
     pub(crate) fn add_findings(&mut self, answers: &[ReplicaStatus], outside: Vec<OutsideStatus>) {
-        self.outside = outside.iter().cloned().map(Into::into).collect();
-        let facts = Facts {
-            outside,
-            sagas: self.sagas.kinds.clone(),
-            sagas_max: self.sagas.open_max,
-            ..Facts::default()
-        };
+        self.outside = outside.into_iter().map(Into::into).collect();
         let answers = answers
             .iter()
             .map(|one| (&*one.address, one.status.as_ref()));
-        self.findings = triumvir_findings::combine(&answers.collect::<Vec<_>>(), &facts);
+        self.findings = triumvir_findings::combine(&answers.collect::<Vec<_>>());
         let unknown = self.sagas.unknown.iter().filter(|_| self.commits);
         self.findings
             .extend(unknown.map(|why| triumvir_findings::sagas_unknown(&why.to_string())));

@@ -2,9 +2,10 @@
 //! waiting for it. The next page then shows this answer.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use triumvir_client::{Code, Failure};
@@ -13,7 +14,7 @@ use triumvir_wire::limits::RESPONSE_BYTES_MAX;
 use triumvir_wire::v1::prepared_work_client::PreparedWorkClient;
 use triumvir_wire::v1::{ListPreparedRequest, PreparedTransaction};
 
-use crate::source::{ANSWER_TIME, lock, request};
+use crate::source::{ANSWER_TIME, request};
 
 /// How long a participant may take. It is not asked again before.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
@@ -39,7 +40,7 @@ impl PreparedWork {
         participant: &str,
         connect: impl FnOnce() -> Result<Link, Failure>,
     ) -> Answer {
-        let mut asked = lock(&self.0).remove(participant).unwrap_or_default();
+        let mut asked = self.0.lock().remove(participant).unwrap_or_default();
         let mut question = match asked.question.take() {
             Some(question) => question,
             None => tokio::spawn(list(connect()?)),
@@ -55,7 +56,7 @@ impl PreparedWork {
         if let (Ok(answer), None) = (&answer, &asked.question) {
             asked.last = Some((Instant::now(), answer.clone()));
         }
-        lock(&self.0).insert(participant.to_owned(), asked);
+        self.0.lock().insert(participant.to_owned(), asked);
         answer
     }
 }

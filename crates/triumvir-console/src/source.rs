@@ -1,10 +1,11 @@
 //! Asks the cluster, with the rights of one person.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use triumvir_client::{Client, Credentials, Failure};
 use triumvir_terminal::outbox::Holder;
 use triumvir_transport::{Identity, Link, Role};
@@ -99,7 +100,7 @@ impl Source {
 
     /// For reads.
     pub(crate) fn client(&self) -> Client {
-        lock(&self.asked).client.clone()
+        self.asked.lock().client.clone()
     }
 
     /// For actions.
@@ -135,7 +136,7 @@ impl Source {
     fn learn(&self, look: &Look) -> bool {
         let members = look.replicas.iter().map(|replica| replica.address.clone());
         let addresses: BTreeSet<_> = members.collect();
-        let mut asked = lock(&self.asked);
+        let mut asked = self.asked.lock();
         if addresses.is_subset(&asked.addresses) {
             return false;
         }
@@ -159,7 +160,7 @@ impl Source {
         if self.credentials.have_token() {
             return self.client().participant_link(name, address);
         }
-        let mut known = lock(&self.participants);
+        let mut known = self.participants.lock();
         // The participants of one replica share its address.
         let key = (name.to_owned(), address.to_owned());
         if let Some(channel) = known.get(&key) {
@@ -197,8 +198,4 @@ fn client(
         .credentials(credentials.clone())
         .timeout(ANSWER_TIME)
         .build()
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,9 @@
 //! The active faults of one kind.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Faults of one kind, each with its end.
 pub(crate) struct Active<T> {
@@ -21,7 +22,7 @@ impl<T> Active<T> {
 
     /// Begins a fault that ends by itself.
     pub(crate) fn begin(&self, fault: T, lasts: Duration) {
-        let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = self.faults.lock();
         faults.push((fault, Instant::now() + lasts));
         self.any.store(true, Ordering::Relaxed);
     }
@@ -31,7 +32,7 @@ impl<T> Active<T> {
         if !self.any.load(Ordering::Relaxed) {
             return None;
         }
-        let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = self.faults.lock();
         let now = Instant::now();
         faults.retain(|(_, until)| *until > now);
         self.any.store(!faults.is_empty(), Ordering::Relaxed);

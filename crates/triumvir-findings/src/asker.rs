@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use triumvir_wire::v1::{Finding, Loss, RefusedCertificate, StatusResponse};
+use triumvir_wire::v1::{Finding, RefusedCertificate, StatusResponse};
 use triumvir_wire::{Code, Failure};
 
 use crate::finding::{self, NO_LEADER};
 use crate::replicas::{self, UNREACHABLE, replica_of};
-use crate::{Facts, derive};
 
 /// The address of a replica, and its status or why there is none.
 pub type Answer<'a> = (&'a str, Result<&'a StatusResponse, &'a Failure>);
@@ -39,9 +38,9 @@ pub fn refused(statuses: &[&StatusResponse]) -> Vec<RefusedCertificate> {
     callers.into_values().cloned().collect()
 }
 
-/// All that is wrong, the worst first. `facts` are used only for a replica of an earlier version, which lists no findings.
+/// All that is wrong, the worst first.
 #[must_use]
-pub fn combine(answers: &[Answer<'_>], facts: &Facts) -> Vec<Finding> {
+pub fn combine(answers: &[Answer<'_>]) -> Vec<Finding> {
     let statuses = answers
         .iter()
         .filter_map(|(_, status)| status.as_ref().ok());
@@ -58,9 +57,9 @@ pub fn combine(answers: &[Answer<'_>], facts: &Facts) -> Vec<Finding> {
         }];
     };
     let has_leader = leader(&statuses).is_some();
-    let mut findings = listed(best, facts);
+    let mut findings = best.findings.clone();
     for other in statuses.iter().filter(|one| one.replica != best.replica) {
-        let own = listed(other, &Facts::default()).into_iter();
+        let own = other.findings.iter().cloned();
         for finding in own.filter_map(|one| about_itself(other.replica, one, has_leader)) {
             put(&mut findings, finding);
         }
@@ -81,22 +80,6 @@ pub fn is_refusal(failure: &Failure) -> bool {
 
 fn cause((address, failure): (&str, &Failure)) -> String {
     format!("{address}: {}: {}", failure.code, failure.detail)
-}
-
-/// The findings in `status`. If there are none, a replica of this version has derived none from it either.
-fn listed(status: &StatusResponse, facts: &Facts) -> Vec<Finding> {
-    if !status.findings.is_empty() {
-        return status.findings.clone();
-    }
-    let mut facts = facts.clone();
-    if !status.ended_otherwise.is_empty() {
-        facts.heuristic.push(Loss {
-            count: status.ended_otherwise.len() as u64,
-            txns: status.ended_otherwise.clone(),
-            ..Loss::default()
-        });
-    }
-    derive(status, &facts)
 }
 
 /// What only `replica` knows. About the cluster, the leader knows better.

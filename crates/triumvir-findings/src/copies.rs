@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use triumvir_wire::copies::CopiesView;
-use triumvir_wire::released::{Symptom, copy_fault as fault};
+use triumvir_wire::symptom::Symptom;
 use triumvir_wire::v1::{CopyFault, Finding, ParticipantCopies, ParticipantStatus};
 
 use crate::finding::{argument, critical, warning};
@@ -109,7 +109,7 @@ pub(crate) fn has_unregistered_holder(copies: &ParticipantCopies) -> bool {
     copies
         .troubles
         .iter()
-        .any(|copy| fault(copy) == CopyFault::NoSession)
+        .any(|copy| copy.fault() == CopyFault::NoSession)
 }
 
 /// Whether a copy has a journal that the cluster accepts.
@@ -120,7 +120,7 @@ fn has_journal(copies: &ParticipantCopies) -> bool {
 /// Whether the database of a participant that is down may lack commits: no copy finds the journal that the cluster knows.
 #[must_use]
 pub fn may_lack_commits(copies: &ParticipantCopies) -> bool {
-    !has_journal(copies) && copies.troubles.iter().any(|copy| is_loss(fault(copy)))
+    !has_journal(copies) && copies.troubles.iter().any(|copy| is_loss(copy.fault()))
 }
 
 /// Each reason why copies cannot take over, after a text such as `the copies at a:7402, b:7402`.
@@ -156,7 +156,7 @@ pub(crate) fn add(
     // While another copy has the right journal, nobody may be advised to give it up.
     let is_alone = !has_session && !has_journal(copies);
     let troubles = copies.troubles.iter();
-    let troubles = troubles.map(|copy| ((fault(copy), &*copy.why), &*copy.address));
+    let troubles = troubles.map(|copy| ((copy.fault(), &*copy.why), &*copy.address));
     for (who, (fault, why)) in by_reason(troubles) {
         let (kind, what) = describe(fault);
         let remedy = remedy(fault, name, why, is_alone);
@@ -310,7 +310,7 @@ pub(crate) fn no_holder(
     copies: &ParticipantCopies,
     participant: &ParticipantStatus,
 ) -> Option<Finding> {
-    let mut faults = copies.troubles.iter().map(fault);
+    let mut faults = copies.troubles.iter().map(|copy| copy.fault());
     let (cause, remedy) = if has_journal(copies) {
         (
             "no copy is connected as the holder, although one could use the journal when it was last heard",

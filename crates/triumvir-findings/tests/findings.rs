@@ -179,7 +179,7 @@ fn nobody_is_advised_to_give_up_a_journal_that_another_copy_has() {
         assert!(of(&working).iter().all(|one| !one.critical));
         let (mut taking_over, mut cut_off) = (down(fault, "why"), down(fault, "why"));
         taking_over.copies[0].standbys = vec!["c:1".into()];
-        let holder = trouble("c:1", CopyFault::Unspecified, NO_SESSION);
+        let holder = trouble("c:1", CopyFault::NoSession, NO_SESSION);
         cut_off.copies[0].troubles.push(holder);
         for status in [working, taking_over, cut_off] {
             let findings = of(&status);
@@ -348,23 +348,12 @@ fn takeovers_beside_an_old_warning_are_not_critical_but_a_fault_that_comes_and_g
 }
 
 #[test]
-fn the_status_of_an_earlier_version_has_findings_too() {
-    let mut status = down(CopyFault::Unspecified, "TV0020: the journal is old");
-    status.ended_otherwise = vec![vec![1; 16].into()];
-    assert!(may_lack_commits(&status.copies[0]));
-    let findings = combine(&[("tv1:7401", Ok(&status))], &Facts::default());
-    assert_eq!(
-        kinds(&findings),
-        ["journal-old!", "no-holder!", "heuristic-outcome!"]
-    );
-}
-
-#[test]
 fn nothing_commits_if_the_leader_says_so_although_a_follower_has_not_noticed() {
     let (mut leader, mut follower) = (healthy(1), healthy(2));
     (leader.unready, follower.applied) = ("no majority stores new entries".into(), 1);
+    leader.findings = of(&leader);
     let answers = [("tv1:7401", Ok(&leader)), ("tv2:7401", Ok(&follower))];
-    assert_eq!(kinds(&combine(&answers, &Facts::default())), ["no-leader!"]);
+    assert_eq!(kinds(&combine(&answers)), ["no-leader!"]);
 }
 
 #[test]
@@ -376,6 +365,7 @@ fn the_asker_adds_what_the_leader_cannot_know() {
         problem: "disk".into(),
         detail: "it hangs".into(),
     }];
+    cut_off.findings = of(&cut_off);
     let down = Failure::new(Code::Unreachable, "refused");
     let silent = |address| (address, Err(&down));
     let answers = [
@@ -383,7 +373,7 @@ fn the_asker_adds_what_the_leader_cannot_know() {
         ("tv2:7401", Ok(&cut_off)),
         silent("tv3:7401"),
     ];
-    let findings = combine(&answers, &Facts::default());
+    let findings = combine(&answers);
     assert_eq!(
         kinds(&findings),
         ["replica-no-leader", "replica-disk", "replica-unreachable"]
@@ -393,15 +383,12 @@ fn the_asker_adds_what_the_leader_cannot_know() {
         ("tv2:7401", Ok(&cut_off)),
         silent("tv3:7401"),
     ];
-    let first = &combine(&answers, &Facts::default())[0];
+    let first = &combine(&answers)[0];
     assert_eq!(
         (&*first.kind, &*first.cause),
         ("no-leader", "2 of 3 replicas do not answer")
     );
-    assert_eq!(
-        kinds(&combine(&[silent("tv1:7401")], &Facts::default())),
-        ["no-leader!"]
-    );
+    assert_eq!(kinds(&combine(&[silent("tv1:7401")])), ["no-leader!"]);
 }
 
 #[test]
@@ -412,14 +399,14 @@ fn a_replica_that_refuses_the_asker_is_not_taken_for_lost() {
         ("tv3:7401", Err(&refusal)),
         ("tv2:7401", Ok(&follower)),
     ];
-    let found = |answers| kinds(&combine(answers, &Facts::default()));
+    let found = |answers| kinds(&combine(answers));
     assert_eq!(found(&answers), ["replica-no-access"; 2]);
     assert_eq!(found(&answers[..2]), ["replica-no-access"]);
 }
 
 #[test]
 fn a_holder_without_a_leader_is_not_blamed() {
-    let mut status = down(CopyFault::Unspecified, NO_SESSION);
+    let mut status = down(CopyFault::NoSession, NO_SESSION);
     status.unready = "no leader is known".into();
     let findings = of(&status);
     assert_eq!(kinds(&findings), ["no-leader!", "no-holder!"]);

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use triumvir_messages::records::{Batch, Connection, Failure, Found, Owner, Record, Route};
 use triumvir_messages::{BrokerError, Mark};
 
 use crate::KafkaConfig;
 use crate::clients::{Clients, lost};
-use crate::recent::{Recent, blocking, lock};
+use crate::recent::{Recent, blocking};
 use crate::topic::{Config, Partition, Topic};
 
 /// How long a right counts as given, unless a batch fails. Each check leaves an abort marker in the topic.
@@ -154,7 +155,7 @@ impl Connection for KafkaConnection {
         let own = name.clone();
         let ends = move |clients: &Clients, _: &str| clients.ends(&own, &topic);
         let last = self.ask((&self.ends, Duration::MAX), &key, ends).await?;
-        lock(&self.used).insert(name.clone());
+        self.used.lock().insert(name.clone());
         Ok(Route {
             pattern: name.clone(),
             last,

@@ -2,10 +2,10 @@
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerContext;
@@ -13,8 +13,6 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::{ClientContext, Message as _};
 use triumvir_messages::{BrokerError, read_user};
-
-use crate::recent::lock;
 
 /// The file with the token is read again within this time. The broker knows when the token really expires.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(30);
@@ -43,16 +41,16 @@ impl Events {
 
     /// Why the client must be replaced.
     pub(crate) fn broken(&self) -> Option<String> {
-        lock(&self.broken).clone()
+        self.broken.lock().clone()
     }
 
     /// The first reason stays.
     pub(crate) fn set_broken(&self, why: &str) {
-        lock(&self.broken).get_or_insert_with(|| why.to_owned());
+        self.broken.lock().get_or_insert_with(|| why.to_owned());
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {
-        lock(&self.last_error).clone()
+        self.last_error.lock().clone()
     }
 
     /// How often the connection to the transaction coordinator has ended. librdkafka then repeats what had no answer.
@@ -66,7 +64,7 @@ impl Events {
     }
 
     pub(crate) fn take_reports(&self) -> Vec<Report> {
-        std::mem::take(&mut lock(&self.reports))
+        std::mem::take(&mut self.reports.lock())
     }
 }
 
@@ -96,7 +94,7 @@ impl ClientContext for Events {
                 self.set_broken(&BrokerError::login(reason).to_string());
             }
             Some(Code::Fatal | Code::Authentication) => self.set_broken(reason),
-            _ => *lock(&self.last_error) = Some(reason.to_owned()),
+            _ => *self.last_error.lock() = Some(reason.to_owned()),
         }
     }
 
@@ -123,7 +121,7 @@ impl ProducerContext for Events {
             Ok(message) => Ok(message.offset()),
             Err((error, _)) => Err(error.clone()),
         };
-        lock(&self.reports).push((index, result));
+        self.reports.lock().push((index, result));
     }
 }
 

@@ -1,11 +1,11 @@
 //! Runs librdkafka's blocking calls on threads of their own, and shares their answers.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use triumvir_messages::BrokerError;
 
@@ -33,10 +33,6 @@ where
     result.map(move |result| result.unwrap_or_else(failed))
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The last answer for each name. All who ask at the same time share one question.
 pub(crate) struct Recent<T>(Mutex<HashMap<String, Asked<T>>>);
 
@@ -59,7 +55,7 @@ impl<T: Clone + Send + Sync + 'static> Recent<T> {
             Some(answer) => answer.is_ok() && at.elapsed() < age_max,
         };
         let answer = {
-            let mut all = lock(&self.0);
+            let mut all = self.0.lock();
             if all.len() > NAMES_MAX {
                 all.clear();
             }
@@ -76,6 +72,6 @@ impl<T: Clone + Send + Sync + 'static> Recent<T> {
     }
 
     pub(crate) fn forget(&self, name: &str) {
-        lock(&self.0).remove(name);
+        self.0.lock().remove(name);
     }
 }

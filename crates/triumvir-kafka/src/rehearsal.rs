@@ -4,9 +4,9 @@
 //! rights as for a batch. The partition is added for a message that lingers in the client, and is discarded when the
 //! transaction aborts. The topic gets only the abort marker, which no consumer sees.
 
-use std::sync::Mutex;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerGroupMetadata};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseRecord, Producer as _, PurgeConfig};
@@ -17,7 +17,6 @@ use crate::clients::{
     wait_for_group,
 };
 use crate::events::Events;
-use crate::recent::lock;
 use crate::settings::Settings;
 
 /// The maximum. The broker has aborted the transaction by then, and would refuse the message.
@@ -45,7 +44,7 @@ impl Rehearsal {
     }
 
     pub(crate) fn prepare(&self, settings: &Settings) -> Result<(), BrokerError> {
-        let mut stage = lock(&self.stage);
+        let mut stage = self.stage.lock();
         if stage.is_none() {
             *stage = Some(Stage::new(settings, &self.id)?);
         }
@@ -54,14 +53,16 @@ impl Rehearsal {
 
     /// Does not block.
     pub(crate) fn poll(&self) {
-        if let Ok(Some(stage)) = self.stage.try_lock().as_deref() {
+        if let Some(Some(stage)) = self.stage.try_lock().as_deref() {
             poll(&stage.producer);
         }
     }
 
     /// See [`send_receipt`].
     pub(crate) fn hangs(&self) -> bool {
-        lock(&self.playing_since).is_some_and(|since| since.elapsed() > CALL_MAX)
+        self.playing_since
+            .lock()
+            .is_some_and(|since| since.elapsed() > CALL_MAX)
     }
 
     /// Refuses a topic for which the user lacks a right. `partition` must have a leader.
@@ -71,12 +72,12 @@ impl Rehearsal {
         topic: &str,
         partition: i32,
     ) -> Result<(), BrokerError> {
-        let mut kept = lock(&self.stage);
+        let mut kept = self.stage.lock();
         let mut attempt = || {
             let stage = (kept.take()).map_or_else(|| Stage::new(settings, &self.id), Ok)?;
-            *lock(&self.playing_since) = Some(Instant::now());
+            *self.playing_since.lock() = Some(Instant::now());
             let result = stage.play(settings.receipt_topic(topic), topic, partition);
-            *lock(&self.playing_since) = None;
+            *self.playing_since.lock() = None;
             if !matches!(result, Err(BrokerError::Lost(_))) && stage.abort() {
                 *kept = Some(stage);
             }

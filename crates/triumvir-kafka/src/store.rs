@@ -19,7 +19,6 @@ use crate::clients::{
     ASK_MAX, CALL_MAX, Clients, Producer, code, explain, lost, poll, send_receipt,
 };
 use crate::flight::{Incomplete, Outgoing, deliver};
-use crate::recent::lock;
 use crate::topic::Topic;
 
 /// How old the list of leaders may be when a batch begins. While it is open, the list is checked as often.
@@ -36,7 +35,7 @@ type Topics<'a> = BTreeMap<&'a str, Topic>;
 impl KafkaConnection {
     /// Stores a receipt for each topic that still takes one, as far as there is time. The others can be read instead.
     pub(crate) async fn renew(&self, receipt: u64) -> Result<(), Failure> {
-        let mut used = lock(&self.used).clone();
+        let mut used = self.used.lock().clone();
         used.extend(self.clients().settings.receipt_topic.clone());
         let topics = self
             .clients()

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use futures::future::{BoxFuture, join_all};
 use jsonwebtoken::dangerous::insecure_decode_claims;
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_transport::{Caller, NotAdmitted, Proof, RefusedBearer, Role, Tokens};
 
 use crate::IssuerSettings;
@@ -125,7 +126,7 @@ impl Issuers {
     }
 
     fn verified(&self) -> MutexGuard<'_, Verified> {
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
+        self.verified.lock()
     }
 }
 

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::IssuerSettings;
 use crate::provider::Provider;
 use crate::refusal::{Reason, Refusal};
-use crate::settings::content;
+use crate::settings::text;
 
 /// How often the keys are fetched. A key that the issuer withdraws is valid for so long.
 const EVERY: Duration = Duration::from_secs(60);
@@ -110,7 +110,7 @@ impl Keys {
         }
         Provider::new(this.settings.clone())?;
         if let Some(file) = &this.settings.token_file {
-            content(file)?;
+            text(file)?;
         }
         if let Some(copy) = this.stored().filter(|copy| copy["source"] == this.source()) {
             // Without a usable copy, they are fetched.
@@ -242,7 +242,7 @@ impl Keys {
             serde_json::from_slice(&bytes)
                 .map_err(|error| format!("{} is not JSON: {error}", file.display()))
         };
-        Some(content(file).and_then(parse))
+        Some(text(file).map(String::into_bytes).and_then(parse))
     }
 
     fn stored(&self) -> Option<Value> {

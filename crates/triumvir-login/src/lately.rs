@@ -1,9 +1,9 @@
 //! Remembers whose tokens are refused, so that a renewal that has stopped becomes a finding.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use triumvir_transport::RefusedBearer;
 
@@ -40,7 +40,7 @@ impl Lately {
     }
 
     fn recent(&self) -> MutexGuard<'_, Refused> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, (_, _, last)| last.elapsed() < QUIET);
         all
     }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::IssuerSettings;
-use crate::settings::{content, https, text};
+use crate::settings::{https, text};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -50,7 +50,7 @@ impl Provider {
     /// Reads the CAs anew, so they can be replaced. The client uses the proxy in `HTTPS_PROXY`, except for `NO_PROXY`.
     pub(crate) fn new(settings: Arc<IssuerSettings>) -> Result<Self, String> {
         let found = match &settings.ca_file {
-            Some(file) => CertificateDer::pem_slice_iter(&content(file)?)
+            Some(file) => CertificateDer::pem_slice_iter(text(file)?.as_bytes())
                 .flatten()
                 .collect(),
             None => rustls_native_certs::load_native_certs().certs,

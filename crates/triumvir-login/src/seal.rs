@@ -10,8 +10,6 @@ use ring::hmac;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::settings::content;
-
 const KEY_BYTES_MIN: usize = 32;
 
 #[derive(Debug)]
@@ -24,14 +22,16 @@ pub(crate) struct Seal {
 
 impl Seal {
     pub(crate) fn key(&self) -> Result<hmac::Key, String> {
-        let bytes = content(&self.key_file)?;
+        let file = self.key_file.display();
+        let bytes = std::fs::read(&self.key_file)
+            .map_err(|error| format!("cannot read {file}: {error}"))?;
+        let bytes = bytes.trim_ascii();
         if bytes.len() < KEY_BYTES_MIN {
-            let file = self.key_file.display();
             return Err(format!(
                 "{file} must have at least {KEY_BYTES_MIN} random bytes"
             ));
         }
-        Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+        Ok(hmac::Key::new(hmac::HMAC_SHA256, bytes))
     }
 
     pub(crate) fn close(

@@ -123,18 +123,12 @@ pub(crate) fn https(what: &str, text: &str) -> Result<Url, String> {
     url.ok_or_else(|| format!("{what} must be a URL that begins with https://, without a password"))
 }
 
-/// The content of a file, without the byte order mark and the white space that editors add.
-pub(crate) fn content(path: &Path) -> Result<Vec<u8>, String> {
-    let bytes = std::fs::read(path);
-    let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    match text.trim_ascii() {
-        [] => Err(format!("{} is empty", path.display())),
+/// The text of a file, without the white space that editors add.
+pub(crate) fn text(path: &Path) -> Result<String, String> {
+    let text = triumvir_wire::text::read_text(path);
+    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    match text.trim() {
+        "" => Err(format!("{} is empty", path.display())),
         text => Ok(text.to_owned()),
     }
-}
-
-/// The same for a file with a text.
-pub(crate) fn text(path: &Path) -> Result<String, String> {
-    String::from_utf8(content(path)?).map_err(|_| format!("{} is not in UTF-8", path.display()))
 }

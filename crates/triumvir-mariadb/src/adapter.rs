@@ -1,9 +1,10 @@
 //! The state that the parts of one adapter share.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use triumvir_adapter::database::{Frame, Lent, Pool, Server as _};
 use triumvir_participant::{Database, TxnId};
 use triumvir_protocol::Voters;

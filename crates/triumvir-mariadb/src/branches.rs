@@ -1,9 +1,9 @@
 //! The branches that have voted YES and have not ended, and the database in which they are.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use redb::{TableDefinition, TableError};
+use parking_lot::{Mutex, MutexGuard};
+use redb::{ReadableTable as _, TableDefinition, TableError};
 use triumvir_adapter::database::Sighting;
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 
@@ -71,7 +71,7 @@ impl Branches {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Option<Seen>>> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+        self.live.lock()
     }
 }
 

@@ -3,9 +3,9 @@
 //! The application's commit is its acceptance, and only the session that has prepared can send that. So a takeover ends
 //! that session.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use triumvir_adapter::database::{self, Server as _, Sighting};
 use triumvir_participant::{Carrier, ResourceError, Taken, TxnId};
 use triumvir_protocol::{Decision, Fate, HorizonNotice, Voters};
@@ -28,10 +28,7 @@ pub(crate) struct Offered {
 impl Offered {
     /// Whether the marker or the tombstone of this carried transaction may go.
     pub(crate) fn is_over(&self, txn: TxnId) -> bool {
-        self.over
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_over(txn)
+        self.over.lock().is_over(txn)
     }
 }
 
@@ -188,11 +185,7 @@ impl Carrier for MariadbAdapter {
 
     /// The search for orphans deletes these markers with all others, when they are old enough.
     async fn forget(&self, over: &HorizonNotice) -> Result<(), ResourceError> {
-        *self
-            .offered
-            .over
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = over.clone();
+        *self.offered.over.lock() = over.clone();
         Ok(())
     }
 }

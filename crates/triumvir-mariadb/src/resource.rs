@@ -1,8 +1,9 @@
 //! The adapter's [`Resource`]: runs the SQL of commit requests, votes, and carries out decisions.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::time::timeout;
 use triumvir_adapter::database::{self, Frame, Pool};

@@ -6,7 +6,8 @@ use std::fmt::{Debug, Display};
 use std::future::ready;
 use std::path::Path;
 
-use triumvir_wire::released::LOGIN_REFUSED;
+/// How the text of a refused login begins.
+const LOGIN_REFUSED: &str = "the broker refuses the user or the password";
 
 /// A message broker. It does not connect before [`Broker::connect`] is called.
 pub trait Broker: Debug + Send + Sync + 'static {
@@ -163,13 +164,18 @@ impl BrokerError {
     }
 }
 
+/// Whether the cause of an outage is that of [`BrokerError::login`].
+pub(crate) fn says_login_refused(why: &str) -> bool {
+    why.contains(LOGIN_REFUSED)
+}
+
 /// Reads a file that contains the user for the broker.
 ///
 /// # Errors
 ///
 /// The file cannot be read. It may be written again later, so this counts as a lost connection.
 pub fn read_user(file: &Path) -> Result<String, BrokerError> {
-    let text = triumvir_adapter::text::read_text(file);
+    let text = triumvir_wire::text::read_text(file);
     let text = text.map_err(|error| BrokerError::Lost(format!("{}: {error}", file.display())))?;
     Ok(text.trim().to_owned())
 }

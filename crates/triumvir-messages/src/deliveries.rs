@@ -1,12 +1,13 @@
 //! Sends the webhooks of an outbox, whose rows stay in their table. Nothing is stored here.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -82,7 +83,7 @@ impl<B: Broker> Sender<B> {
     }
 
     fn gate(&self, to: &str) -> Arc<Gate> {
-        let mut gates = self.gates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gates = self.gates.lock();
         let new = || Gate {
             permits: Semaphore::new(self.shared.config.in_flight_max.min(AT_ONCE)),
             halts: AtomicU64::new(0),

@@ -1,12 +1,11 @@
 //! What the adapter tells operators: why messages are not published, and what to do.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use triumvir_participant::Finding;
 use triumvir_participant::certificate::with_remedy;
-use triumvir_wire::released::says_login_refused;
 
 use crate::records::{Broker, Connection as _};
 use crate::shared::{Link, Shared};
@@ -39,7 +38,7 @@ impl Outage {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -81,7 +80,7 @@ impl<B: Broker> Shared<B> {
 }
 
 fn broker_down(cause: &str) -> Finding {
-    let remedy = match says_login_refused(cause) {
+    let remedy = match crate::broker::says_login_refused(cause) {
         true => CORRECT_LOGIN,
         false => "repair the broker, or the network to it. The messages then follow by themselves",
     };

@@ -2,9 +2,10 @@
 //! their transactions have ended.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 use triumvir_adapter::{Cluster, Ending};
 use triumvir_participant::{Decision, TxnId, Unfinished};
@@ -69,7 +70,7 @@ impl Inherited {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, WaitsFor>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use triumvir_adapter::outbox::ALONE;
 use triumvir_participant::{Database, StorageError, TxnId, Write};
 use triumvir_storage::existing;
-use triumvir_wire::released::says_batch;
+use triumvir_wire::batch_ids::says_batch;
 
 use crate::records::{Limits, Record, Route};
 use crate::usage::Size;
@@ -462,7 +462,7 @@ fn decode<T: DeserializeOwned + Default>(
     key: &str,
 ) -> Result<T, StorageError> {
     let found = existing(read, table)?
-        .map(|table| table.get(key))
+        .map(|table| table.get_owned(key))
         .transpose()?;
     let Some(text) = found.flatten() else {
         return Ok(T::default());

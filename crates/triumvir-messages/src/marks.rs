@@ -2,8 +2,8 @@
 //! after that database has lost writes.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use redb::{ReadableTable as _, TableDefinition};
 use triumvir_adapter::outbox::ALONE;
 use triumvir_participant::{Database, StorageError, Write, Writes};
@@ -35,13 +35,13 @@ impl Marks {
     #[doc(hidden)]
     #[must_use]
     pub fn has(&self, key: &str) -> bool {
-        let keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.0.lock();
         keys.contains(key)
     }
 
     /// Adds or removes a key, and returns when that is durable. After a failure, the term ends.
     pub async fn set(&self, key: &'static str, is_set: bool, writes: &Writes) {
-        let keys = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = || self.0.lock();
         if keys().contains(key) == is_set {
             return;
         }

@@ -3,9 +3,10 @@
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
+use parking_lot::Mutex;
 use tokio::sync::{self, Notify, watch};
 use tokio::task::JoinSet;
 use triumvir_adapter::outbox::{BROKER, OTHERS};
@@ -14,9 +15,9 @@ use triumvir_participant::{
     Recovered, Refusal, Registered, Resource, ResourceError, StorageError, TxnId, Unfinished,
     Write,
 };
+use triumvir_wire::batch_ids::says_batch;
 use triumvir_wire::document::prepared::is_plain;
 use triumvir_wire::limits::RESPONSE_BYTES_MAX;
-use triumvir_wire::released::says_batch;
 use triumvir_wire::v1::deliveries_server::{Deliveries, DeliveriesServer};
 use triumvir_wire::v1::outbox_server::{Outbox, OutboxServer};
 
@@ -242,7 +243,7 @@ impl<B: Broker> Resource for Messages<B> {
     /// already.
     fn registered(&self, registered: Registered) {
         if self.shared.writes.set(registered.writes).is_ok() {
-            let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tasks = self.tasks.lock();
             let participant = self.shared.participant.clone();
             let since = registered.name_since.duration_since(UNIX_EPOCH);
             let owner = Owner {

@@ -2,12 +2,11 @@
 //! message that the broker refuses could only wait.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 use triumvir_participant::Refusal;
-use triumvir_wire::released::says_login_refused;
 
 use crate::BrokerError;
 use crate::findings::CORRECT_LOGIN;
@@ -145,11 +144,11 @@ impl Routes {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     fn refused(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+        self.refused.lock()
     }
 }
 
@@ -184,12 +183,14 @@ impl<B: Broker> Shared<B> {
                 self.routes.trust::<B>(message);
                 Ok(())
             }
-            Err(BrokerError::Lost(why)) if says_login_refused(&why) => Err(Refusal::new(
-                "login-refused",
-                format!(
-                    "the broker cannot be asked whether {to:?} exists: {why}. An operator must {CORRECT_LOGIN}"
-                ),
-            )),
+            Err(BrokerError::Lost(why)) if crate::broker::says_login_refused(&why) => {
+                Err(Refusal::new(
+                    "login-refused",
+                    format!(
+                        "the broker cannot be asked whether {to:?} exists: {why}. An operator must {CORRECT_LOGIN}"
+                    ),
+                ))
+            }
             Err(BrokerError::Lost(why)) => Err(unavailable(format!(
                 "the broker cannot be asked whether {to:?} exists, and this participant has never \
                  published to it: {why}"

@@ -35,11 +35,10 @@ pub fn states(field: &str) -> Result<Vec<&'static str>, Failure> {
 }
 
 /// The field `state` of a repair. Rows that are named by their ids may by default be in any state in which they are stuck.
-/// An earlier client, which never sets `resume`, means only bad ones.
 #[must_use]
 pub fn states_to_repair(request: &v1::RepairOutboxRequest) -> &str {
     match &*request.state {
-        "" if !request.all && request.resume.is_some() => "later,waiting,bad",
+        "" if !request.all => "later,waiting,bad",
         given => given,
     }
 }

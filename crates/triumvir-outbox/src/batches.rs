@@ -1,8 +1,9 @@
 //! The batches that have not been cleared away. From its vote on, a batch is in the journal, too.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::{ReadableTable as _, TableDefinition, TableHandle as _};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -187,7 +188,7 @@ impl Batches {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, Batch>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use triumvir_adapter::outbox::{CLAIMS as PART, COPIED};
 use triumvir_participant::{Database, StorageError, Write, Writes};
 use triumvir_storage::existing;
 
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 use crate::table::{Answer, Range, State, Table};
 
 /// By destination: [`ASKED`], [`HELD`] once no other claim was found after it, or [`COPIED`].
@@ -46,7 +46,7 @@ impl<T: Table> Shared<T> {
             let mut others = self.table.claimants(at).await?;
             // In another cluster, a participant may have the same name.
             let own = others.iter().position(|name| *name == self.name);
-            if let Some(own) = own.filter(|_| lock(&self.claims).contains_key(at)) {
+            if let Some(own) = own.filter(|_| self.claims.lock().contains_key(at)) {
                 others.remove(own);
             }
             if let Some(other) = others.first() {
@@ -65,13 +65,13 @@ impl<T: Table> Shared<T> {
                 .force(write)
                 .await
                 .map_err(|error| error.to_string())?;
-            lock(&self.claims).insert(at.to_owned(), stage.to_owned());
+            self.claims.lock().insert(at.to_owned(), stage.to_owned());
         }
         Ok(())
     }
 
     fn is_at_stage(&self, at: &str, stage: &str) -> bool {
-        lock(&self.claims).get(at).is_some_and(|own| own == stage)
+        self.claims.lock().get(at).is_some_and(|own| own == stage)
     }
 
     /// The other cluster delivers these rows in its own database, so an operator must decide.
@@ -96,7 +96,7 @@ impl<T: Table> Shared<T> {
 
     /// Leaves the rows for `at` to others. Its last batch must be finished.
     pub(crate) async fn give_up(&self, at: &str, writes: &Writes) -> Answer<()> {
-        if self.is_at_stage(at, COPIED) || lock(&self.claims).remove(at).is_none() {
+        if self.is_at_stage(at, COPIED) || self.claims.lock().remove(at).is_none() {
             return Ok(());
         }
         let key = at.to_owned();

@@ -6,7 +6,7 @@
 
 use triumvir_adapter::outbox::RENEWED;
 use triumvir_participant::Writes;
-use triumvir_wire::released::says_batch;
+use triumvir_wire::batch_ids::says_batch;
 use triumvir_wire::{ids, v1};
 
 use crate::shared::Shared;
@@ -75,7 +75,7 @@ fn has_clients(loss: &v1::Loss) -> bool {
 #[cfg(test)]
 mod tests {
     use triumvir_client::TxnId;
-    use triumvir_wire::released::mark_batch;
+    use triumvir_wire::batch_ids::mark_batch;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use metrics::gauge;
 use tokio::time::{Instant, sleep};
 use triumvir_participant::Finding;
 
-use crate::shared::{Progress, Shared, lock};
+use crate::shared::{Progress, Shared};
 use crate::table::{Answer, Range, State, Table};
 
 /// The pause between two looks, unless they would take more than one part in [`SHARE`] of the time.
@@ -26,7 +26,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>) {
     loop {
         let began = Instant::now();
         let stirs = shared.progress.values().map(|progress| {
-            let mut progress = lock(progress);
+            let mut progress = progress.lock();
             std::mem::take(&mut progress.is_stirred) || progress.trouble.is_some()
         });
         let is_stirred = stirs.filter(|is_so| *is_so).count() > 0;
@@ -43,7 +43,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>) {
                 [surveyed.clone(), findings].concat()
             }
             // The outbox may have been removed, with its table.
-            Err(_) if shared.progress.is_empty() => return lock(&shared.findings).clear(),
+            Err(_) if shared.progress.is_empty() => return shared.findings.lock().clear(),
             Err(cause) => vec![Finding::warning(
                 "outbox-unreadable",
                 &format!(
@@ -55,7 +55,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>) {
                  role SELECT, UPDATE and DELETE on it",
             )],
         };
-        *lock(&shared.findings) = findings;
+        *shared.findings.lock() = findings;
         sleep((began.elapsed() * SHARE).clamp(EVERY, 5 * EVERY)).await;
     }
 }
@@ -68,12 +68,12 @@ pub(crate) async fn watch_brokers<T: Table>(shared: Arc<Shared<T>>) {
         for (at, progress) in &shared.progress {
             let mut holders = status.participants.iter().filter(|one| one.session);
             let holder = holders.find(|one| one.name == at.name() && !one.replaced);
-            lock(progress).address = holder.map(|one| one.address.clone());
+            progress.lock().address = holder.map(|one| one.address.clone());
             let mut own = status
                 .findings
                 .iter()
                 .filter(|one| one.subject == at.name());
-            lock(progress).outage = own
+            progress.lock().outage = own
                 .find(|one| one.kind == "broker-down")
                 .map(|one| one.cause.clone());
         }
@@ -136,7 +136,7 @@ async fn survey<T: Table>(shared: &Shared<T>) -> Vec<Finding> {
 fn failing<T>(shared: &Shared<T>) -> Option<Finding> {
     let (name, mut failing) = (&shared.name, Vec::new());
     for progress in shared.progress.values() {
-        let failures = lock(progress).failures.clone().into_iter();
+        let failures = progress.lock().failures.clone().into_iter();
         failing.extend(failures.filter(|(_, (since, _))| since.elapsed() >= STALLED_AFTER));
     }
     let (first, (_, answer)) = failing.first()?;
@@ -161,7 +161,7 @@ async fn look<T: Table>(shared: &Shared<T>) -> Answer<(Vec<Finding>, u64)> {
     let (name, table) = (&shared.name, &shared.table);
     let (mut bad, mut stalled, mut rows) = (Vec::new(), Vec::new(), 0);
     for (at, progress) in &shared.progress {
-        let progress = lock(progress).clone();
+        let progress = progress.lock().clone();
         let counts = measure(table, at.name(), &progress).await?;
         if let [_, _, 1..=u64::MAX] = counts {
             bad.push(at.name());

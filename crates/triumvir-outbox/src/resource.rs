@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use triumvir_adapter::Cluster;
 use triumvir_adapter::outbox::{DATABASE, RENEWED};
@@ -18,7 +19,7 @@ use triumvir_wire::v1::outbox_server::{Outbox, OutboxServer};
 
 use crate::batches::Batches;
 use crate::service::Operators;
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 use crate::table::Table;
 use crate::{OutboxConfig, claims, monitor, relay};
 
@@ -91,13 +92,13 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
     }
 
     fn registered(&self, registered: Registered) {
-        let (shared, mut tasks) = (&self.shared, lock(&self.tasks));
+        let (shared, mut tasks) = (&self.shared, self.tasks.lock());
         let _ = shared.writes.set(registered.writes.clone());
         let (own, writes) = (shared.clone(), registered.writes.clone());
         let is_alone = shared.config.has_only_outbox();
         tasks.spawn(async move { own.marks.set(DATABASE, is_alone, &writes).await });
         let mut former = shared.batches.destinations();
-        former.extend(lock(&shared.claims).keys().cloned());
+        former.extend(shared.claims.lock().keys().cloned());
         let former = former.iter().filter_map(|at| at.parse().ok());
         let all: BTreeSet<_> = former.chain(shared.progress.keys().cloned()).collect();
         // If only a former holder had destinations, the rows that now stay are a finding.
@@ -127,7 +128,7 @@ impl<R: Resource, T: Table> Resource for WithOutbox<R, T> {
 
     fn findings(&self) -> Vec<Finding> {
         let mut findings = self.adapter.findings();
-        findings.extend(lock(&self.shared.findings).iter().cloned());
+        findings.extend(self.shared.findings.lock().iter().cloned());
         findings
     }
 

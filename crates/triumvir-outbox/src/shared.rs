@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use triumvir_adapter::Cluster;
 use triumvir_client::{Client, Credentials};
@@ -130,17 +131,13 @@ impl<T> Shared<T> {
     pub(crate) fn progress_of(&self, at: &str) -> Option<MutexGuard<'_, Progress>> {
         let mut all = self.progress.iter();
         all.find(|(own, _)| own.name() == at)
-            .map(|(_, progress)| lock(progress))
+            .map(|(_, progress)| progress.lock())
     }
 
     /// The names of the destinations, sorted.
     pub(crate) fn names(&self) -> Vec<&str> {
         self.progress.keys().map(Destination::name).collect()
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether the step after a failpoint is taken. Only the simulator leaves one out.

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use redb::TableDefinition;
+use redb::{ReadableTable as _, TableDefinition};
 use triumvir_participant::{
     BranchId, Config, DataFolder, Database, Payload, Prepared, Recovered, Refusal, Resource,
     ResourceError, Runtime, TxnId, Write,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use triumvir_transport::{
     Credentials, CredentialsError, Exposed, Guest, Identity, Role, Timeouts, refuse_exposure,
@@ -231,10 +231,7 @@ impl Config {
     pub fn share_port(listen: SocketAddr, guest: Guest) {
         // Port 0 asks for a new port.
         if listen.port() != 0 {
-            HOSTS
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(listen, guest);
+            HOSTS.lock().insert(listen, guest);
         }
     }
 
@@ -242,11 +239,7 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub fn guest(&self) -> Option<Guest> {
-        HOSTS
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&self.listen)
-            .cloned()
+        HOSTS.lock().get(&self.listen).cloned()
     }
 
     /// Who this participant is to other processes.

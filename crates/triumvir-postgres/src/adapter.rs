@@ -1,7 +1,6 @@
 //! The state that the parts of one adapter share.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use triumvir_adapter::database::Frame;
 

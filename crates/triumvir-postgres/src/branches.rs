@@ -2,10 +2,11 @@
 //! as its vote: in tables of the data directory, or as the note in its row of the journal.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use redb::{ReadableTable as _, ReadableTableMetadata as _, TableDefinition, TableError};
 use triumvir_adapter::database::Sighting;
@@ -218,7 +219,7 @@ impl Branches {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<TxnId, Live>> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+        self.live.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Starts the adapter, and makes it a [`Resource`].
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use triumvir_adapter::database::{self, Frame};
 use triumvir_adapter::{Cluster, Operators};

@@ -15,6 +15,9 @@ macro_rules! rules {
             /// Whether the rules from S36 on apply, which need feature level 12. This is no switch for tests.
             #[doc(hidden)]
             pub deploys: bool,
+            /// Whether a call that refuses after a failed attempt is compensated, which needs feature level 18.
+            #[doc(hidden)]
+            pub doubts_refusals: bool,
         }
 
         impl Rules {
@@ -377,6 +380,8 @@ rules! {
     late_cancel_unreported,
     /// S38: a call that may have had its effect counts as refused, and is not compensated.
     abandoned_is_refused,
+    /// S38: the refusal of a retry counts for the earlier attempts at the call, too.
+    refusal_covers_all,
     /// S39: a cancel that is sent again reaches the successor.
     cancel_twice,
     /// S40: a schedule starts a saga beside an open one, against its policy.

@@ -1,7 +1,7 @@
 //! A connection to RabbitMQ.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use lapin::message::BasicReturnMessage;
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
@@ -12,6 +12,7 @@ use lapin::{
     BasicProperties, Channel, Confirmation, ConnectionProperties, Error, ErrorKind,
     PublisherConfirm,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use triumvir_messages::{BrokerError, Connection, Mark, Message, Route};
@@ -42,7 +43,7 @@ pub(crate) struct Unanswered(Arc<Mutex<HashSet<String>>>);
 
 impl Unanswered {
     fn lock(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -135,10 +136,7 @@ impl RabbitMqConnection {
     ) -> Result<PublisherConfirm, BrokerError> {
         let address = Address::read(&message.to).map_err(BrokerError::Refused)?;
         let exchange = address.exchange;
-        let exchanges = || {
-            let exchanges = self.exchanges.lock();
-            exchanges.unwrap_or_else(PoisonError::into_inner)
-        };
+        let exchanges = || self.exchanges.lock();
         let is_new = self.unanswered.lock().insert(message.id.clone());
         if !is_new || !exchanges().contains(exchange) {
             self.try_out(message, address).await?;

@@ -4,10 +4,11 @@
 //! the servers, because other replicas call `Identify` before Raft runs anywhere, and last replication. To
 //! stop, end the servers first, then replication, then the owner task.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -247,7 +248,6 @@ impl Replica {
             clock,
             health: watch::Sender::default(),
             foreign: watch::Sender::default(),
-            level_wanted: tokio::sync::Notify::new(),
             disk,
             starts,
             named: Named::default(),

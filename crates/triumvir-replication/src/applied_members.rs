@@ -1,7 +1,9 @@
 //! The members as of the last applied membership entry, and every replica id that was ever used.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::{Members, StoredMembership};
 
@@ -67,7 +69,7 @@ impl AppliedMembers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,8 +3,9 @@
 //! Each snapshot shortens the log. If that happened during a long transfer, the receiver would lack the entries after its
 //! snapshot, and need another one, for as long as the load lasts.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Whether snapshots wait. Clones share that.
@@ -23,13 +24,13 @@ impl CatchUp {
     /// A transfer that has begun at `began` has made progress. Snapshots wait as long again, which leaves time for the
     /// next piece, or for the entries that have gathered meanwhile. A replica that is down holds up nothing.
     pub(crate) fn on_progress(&self, began: Instant) {
-        let mut until = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.until.lock();
         *until = until.max(Some(Instant::now() + began.elapsed()));
     }
 
     /// Whether a replica probably needs the entries after the current snapshot.
     pub(crate) fn is_under_way(&self) -> bool {
-        let until = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        let until = self.until.lock();
         until.is_some_and(|until| Instant::now() < until)
     }
 

@@ -13,10 +13,11 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use triumvir_storage::{Database, RaftLog, WriteError, Writer};
 
@@ -145,7 +146,7 @@ impl LogReader {
 }
 
 fn lock(log: &SharedLog) -> MutexGuard<'_, Log> {
-    log.lock().unwrap_or_else(PoisonError::into_inner)
+    log.lock()
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {

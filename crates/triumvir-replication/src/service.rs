@@ -139,14 +139,11 @@ impl ReplicationService {
         self.check(caller.as_ref(), request.envelope).await?;
         let vote = codec::vote_from(request.vote).map_err(malformed)?;
         let mut ask = VoteRequest::new(vote, request.last.map(codec::log_id_from));
-        ask.leadership_transfer_from = match request.transferred_by {
-            Some(leader) => Some(codec::vote_from(Some(leader)).map_err(malformed)?),
-            // An earlier release does not name the leader, and expects that no lease delays its election.
-            None if request.leadership_transfer => {
-                Some(self.takeover.view().await.map_err(stopped)?.vote)
-            }
-            None => None,
-        };
+        ask.leadership_transfer_from = request
+            .transferred_by
+            .map(|leader| codec::vote_from(Some(leader)))
+            .transpose()
+            .map_err(malformed)?;
         Ok(ask)
     }
 }

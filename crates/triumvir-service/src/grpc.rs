@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use tokio::net::TcpStream;
 use tonic::metadata::MetadataMap;
@@ -129,11 +129,11 @@ impl Grpc {
     /// Gives later calls a new connection, because this one may be dead. Pings would show that, too, but stock servers
     /// close a connection that sends them often.
     pub(crate) fn abandon_connection(&self) {
-        *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = self.dialer.channel();
+        *self.channel.lock() = self.dialer.channel();
     }
 
     fn client(&self) -> ParticipantClient<Channel> {
-        let channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let channel = self.channel.lock();
         ParticipantClient::with_origin(channel.clone(), self.dialer.uri.clone())
             .max_decoding_message_size(PAYLOAD_BYTES_MAX)
     }

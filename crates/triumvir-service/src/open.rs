@@ -1,9 +1,10 @@
 //! The calls that the service has not done yet. An operator sees them, and can end those that fail.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use triumvir_participant::{Finding, TxnId, Unfinished};
 
@@ -131,7 +132,7 @@ impl OpenCalls {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, Open>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

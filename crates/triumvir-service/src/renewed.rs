@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use hyper::header::HeaderValue;
-use triumvir_adapter::text::read_text;
+use parking_lot::Mutex;
+use triumvir_wire::text::read_text;
 
 /// A file, and the last text that it had.
 #[derive(Clone)]
@@ -23,7 +24,7 @@ impl Renewed {
     /// Its text. A file is missing or empty for a moment while it is replaced, so the last text counts then. `None` if
     /// there never was one.
     pub(crate) fn text(&self) -> Result<Option<String>, String> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         match read_text(&self.path) {
             Ok(text) if text.trim().is_empty() => {}
             Ok(text) => *last = Some(text.trim().to_owned()),

@@ -1,12 +1,13 @@
 //! The adapter's [`Resource`]: turns votes and decisions into calls of the service.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
@@ -287,8 +288,7 @@ impl Resource for Service {
     fn registered(&self, registered: Registered) {
         let shared = &self.0;
         shared.ledger.open(registered.writes);
-        let found =
-            std::mem::take(&mut *shared.found.lock().unwrap_or_else(PoisonError::into_inner));
+        let found = std::mem::take(&mut *shared.found.lock());
         for (txn, branch) in found {
             let request = branch.request.map(RawValue::from_string);
             let shared = shared.clone();
@@ -354,7 +354,7 @@ impl Resource for Service {
             stages.set(branch.txn, Stage::Reserved);
         }
         let mut over = Vec::new();
-        let mut found = self.0.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = self.0.found.lock();
         found.retain(|(txn, branch)| match branch.aborted {
             true if is_forgotten(*txn) => {
                 over.push(*txn);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::header::HeaderValue;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use triumvir_participant::TxnId;
 
@@ -96,7 +96,7 @@ impl Stages {
     }
 
     fn traces(&self) -> MutexGuard<'_, BTreeMap<TxnId, HeaderValue>> {
-        self.traces.lock().unwrap_or_else(PoisonError::into_inner)
+        self.traces.lock()
     }
 
     /// The transactions that the service must still release.
@@ -109,7 +109,7 @@ impl Stages {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, Stage>> {
-        self.stages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stages.lock()
     }
 }
 

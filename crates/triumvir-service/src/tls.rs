@@ -1,10 +1,10 @@
 //! The TLS settings of connections to a service.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hyper_rustls::ConfigBuilderExt as _;
+use parking_lot::Mutex;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -36,7 +36,7 @@ pub(crate) fn no_authorities() -> ClientConfig {
 pub(crate) fn for_http(is_encrypted: bool) -> Result<ClientConfig, StartError> {
     const KEPT: Duration = Duration::from_secs(1);
     static MACHINE: Mutex<Option<(Instant, ClientConfig)>> = Mutex::new(None);
-    let mut machine = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut machine = MACHINE.lock();
     if let Some((_, config)) = machine.as_ref().filter(|(since, _)| since.elapsed() < KEPT) {
         return Ok(config.clone());
     }
@@ -84,10 +84,10 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, StartError>
     }
 }
 
-/// The file without the byte order mark that some editors add.
 fn pem(path: &Path) -> Result<Vec<u8>, StartError> {
-    let text = std::fs::read_to_string(path).map_err(|error| unusable(path, error))?;
-    Ok(text.trim_start_matches('\u{feff}').into())
+    let text = triumvir_wire::text::read_text(path);
+    text.map(String::into_bytes)
+        .map_err(|error| unusable(path, error))
 }
 
 fn unusable(path: &Path, why: impl std::fmt::Display) -> StartError {

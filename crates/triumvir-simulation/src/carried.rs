@@ -1,11 +1,12 @@
 //! Applications that carry their votes, with the steps of docs/internals/carried-votes.md, "What a package does". Their
 //! calls to the cluster are the shipped client's. Between any two steps, they may pause, hang or die.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
@@ -307,7 +308,7 @@ impl Attempt<'_> {
     }
 
     fn random(&self) -> MutexGuard<'_, StdRng> {
-        self.random.lock().unwrap_or_else(PoisonError::into_inner)
+        self.random.lock()
     }
 
     fn chance(&self, chance: f64) -> bool {

@@ -11,9 +11,10 @@ mod split;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_participant::OnDisk;
 use triumvir_protocol::{
     Branch, Decisions, Digest, Horizon, HorizonNotice, Message, ParticipantId, Request, TxnId,
@@ -201,7 +202,7 @@ impl Judge {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The logs of the simulated processes. Alarms and panics are kept, because they must not happen.
 
 use std::io::{self, Write};
-use std::sync::PoisonError;
 
 use tracing_subscriber::EnvFilter;
 
@@ -23,7 +22,7 @@ pub(crate) fn install(filter: Option<&str>) {
 }
 
 fn note(line: &str) {
-    let mut alarms = ALARMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut alarms = ALARMS.lock();
     alarms.push(line.to_owned());
 }
 

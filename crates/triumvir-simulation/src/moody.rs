@@ -2,9 +2,10 @@
 //! by itself, and does not tell that it has done so.
 
 use std::cell::Cell;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{sleep, sleep_until};
@@ -48,7 +49,7 @@ impl Moody {
         let Some(moods) = &self.moods else {
             return u64::MAX;
         };
-        let mut random = moods.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = moods.lock();
         random.random_range(0..bound)
     }
 

@@ -5,11 +5,12 @@
 mod adapters;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
@@ -113,8 +114,7 @@ impl Application {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TxnId, Transaction>> {
-        let transactions = self.transactions.lock();
-        transactions.unwrap_or_else(PoisonError::into_inner)
+        self.transactions.lock()
     }
 
     fn change<T>(&self, txn: TxnId, change: impl FnOnce(&mut Transaction) -> T) -> T {

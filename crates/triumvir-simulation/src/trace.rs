@@ -3,9 +3,10 @@
 use std::fmt::Display;
 use std::hash::Hasher as _;
 use std::io::Write as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
 use crate::network::NodeId;
@@ -44,7 +45,7 @@ impl Trace {
 
     /// Any other event.
     pub(crate) fn note<T: Display>(&self, now: Duration, event: impl FnOnce() -> T) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         let line = format!("{:>12.6} {}\n", now.as_secs_f64(), event());
         state.sum.write(line.as_bytes());
         if state.prints {
@@ -55,7 +56,7 @@ impl Trace {
 
     /// The checksum of all events.
     pub(crate) fn sum(&self) -> u64 {
-        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.lock();
         state.sum.finish()
     }
 }

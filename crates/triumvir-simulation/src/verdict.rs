@@ -1,9 +1,9 @@
 //! Judges what clients were told against what is stored at the end.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::bail;
+use parking_lot::Mutex;
 use triumvir_chaos::check::{self, COMMITS_GO_ON, Check, Verdict};
 use triumvir_chaos::history::{Answer, History};
 
@@ -32,7 +32,7 @@ pub(crate) fn judge(mut history: History, lost: &BTreeSet<String>) -> anyhow::Re
 ///
 /// A process has raised an alarm, or has panicked.
 pub(crate) fn check_no_alarm() -> anyhow::Result<()> {
-    let alarms = ALARMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let alarms = ALARMS.lock();
     if !alarms.is_empty() {
         bail!("alarms: {}", alarms.concat());
     }
@@ -45,7 +45,7 @@ pub(crate) fn check_no_alarm() -> anyhow::Result<()> {
 ///
 /// A process has panicked.
 pub(crate) fn check_no_panic() -> anyhow::Result<()> {
-    let alarms = ALARMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let alarms = ALARMS.lock();
     match alarms.iter().find(|line| !line.contains("ALARM")) {
         Some(panic) => bail!("{panic}"),
         None => Ok(()),

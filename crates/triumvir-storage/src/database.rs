@@ -6,12 +6,13 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use redb::backends::FileBackend;
 use redb::{
-    DatabaseError, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, StorageBackend,
-    TableDefinition, TableError, Value, WriteTransaction,
+    DatabaseError, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable as _,
+    StorageBackend, TableDefinition, TableError, Value, WriteTransaction,
 };
 
 use self::background::Background;
@@ -121,17 +122,17 @@ impl Database {
             TryLockError::WouldBlock => OpenError::Locked { path: path.clone() },
             TryLockError::Error(source) => io_error(&log, source),
         })?;
-        let main = backend(&path, open_file(&path)?)?;
+        let main = FileBackend::new(open_file(&path)?);
         let changes = folder.join(CHANGES_NAME);
         let file = open_file(&changes)?;
         let directory = OpenDirectory::new(lock, &[&path, &changes, &log, &other])
             .map_err(|error| io_error(folder, error))?;
-        let changes = backend(&changes, file)?;
+        let changes = FileBackend::new(file);
         // The directory entries must be durable before the first write is reported as durable.
         File::open(folder)
             .and_then(|folder| folder.sync_all())
             .map_err(|error| io_error(folder, error))?;
-        let logs = [backend(&log, first)?, backend(&other, second)?];
+        let logs = [first, second].map(FileBackend::new);
         let salt = RandomState::new().hash_one(path.as_os_str());
         let backend = WalBackend::open(
             main,
@@ -222,7 +223,7 @@ impl Database {
         let read_error = |error| io_error(path, error);
         if let Some(changes) = &changes
             && !changes.is_new().map_err(read_error)?
-            && backend.len().map_err(read_error)? == 0
+            && backend.len().map_err(|error| read_error(error.into()))? == 0
         {
             return Err(OpenError::Corrupted {
                 path: path.to_owned(),
@@ -422,10 +423,6 @@ fn open_file(path: &Path) -> Result<File, OpenError> {
         .mode(0o600)
         .open(path);
     opened.map_err(|error| io_error(path, error))
-}
-
-fn backend(path: &Path, file: File) -> Result<FileBackend, OpenError> {
-    FileBackend::new(file).map_err(|error| open_error(path, error))
 }
 
 fn folder_error(path: &Path, source: io::Error) -> OpenError {

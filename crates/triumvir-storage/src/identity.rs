@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use redb::TableDefinition;
+use redb::{ReadableTable as _, TableDefinition};
 
 use crate::database::{Database, existing};
 use crate::error::StorageError;

@@ -5,7 +5,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -175,19 +175,19 @@ fn write(image: &mut Vec<u8>, offset: usize, data: &[u8]) {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.lock().image.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let state = self.lock();
         let start = usize::try_from(offset).expect("it fits into memory");
         let bytes = state.image.get(start..start + out.len());
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.power.spend()?;
         let mut state = self.lock();
         let length = usize::try_from(len).expect("it fits into memory");
@@ -196,7 +196,7 @@ impl StorageBackend for Disk {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.power.spend()?;
         let mut state = self.lock();
         if state.lying {
@@ -210,7 +210,7 @@ impl StorageBackend for Disk {
         } = &mut *state;
         if std::mem::take(failing) {
             pending.clear();
-            return Err(io::Error::other("the disk is broken"));
+            return Err(io::Error::other("the disk is broken").into());
         }
         for change in pending.drain(..) {
             match change {
@@ -221,7 +221,7 @@ impl StorageBackend for Disk {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.power.spend()?;
         let mut state = self.lock();
         let offset = usize::try_from(offset).expect("it fits into memory");

@@ -2,7 +2,7 @@
 //! bytes. Keys contain the group, so that several Raft groups can share one file and one writer.
 
 use bytes::Bytes;
-use redb::TableDefinition;
+use redb::{ReadableTable as _, TableDefinition};
 
 use crate::batch::WriteBatch;
 use crate::database::{Database, existing};

@@ -6,7 +6,7 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
-use redb::{ReadTransaction, ReadableTableMetadata as _, TableDefinition};
+use redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, TableDefinition};
 
 use crate::batch::WriteBatch;
 use crate::database::existing;
@@ -29,7 +29,7 @@ pub struct ShelfTable(bool);
 impl ShelfTable {
     /// That of the current snapshot.
     pub fn current(read: &ReadTransaction) -> Result<Self, StorageError> {
-        let row = existing(read, CURRENT)?.map(|table| table.get(()));
+        let row = existing(read, CURRENT)?.map(|table| table.get_owned(()));
         let row = row.transpose()?.flatten();
         Ok(Self(row.is_some_and(|row| row.value() == [1])))
     }
@@ -65,9 +65,7 @@ impl ShelfTable {
         let Some(table) = existing(read, self.rows())? else {
             return Ok(Vec::new());
         };
-        let rows = table
-            .range::<&[u8]>((Included(first), Unbounded))?
-            .take(count);
+        let rows = table.range((Included(first), Unbounded))?.take(count);
         let copy = Bytes::copy_from_slice;
         let rows = rows.map(|row| row.map(|(key, value)| (copy(key.value()), copy(value.value()))));
         Ok(rows.collect::<Result<_, _>>()?)
@@ -78,7 +76,7 @@ impl ShelfTable {
         let Some(table) = existing(read, self.rows())? else {
             return Ok(Vec::new());
         };
-        let rows = table.range::<&[u8]>(..)?.take(count);
+        let rows = table.range(..)?.take(count);
         let keys = rows.map(|row| row.map(|(key, _)| Bytes::copy_from_slice(key.value())));
         Ok(keys.collect::<Result<_, _>>()?)
     }

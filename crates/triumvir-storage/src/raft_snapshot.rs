@@ -6,7 +6,7 @@
 //! until the next snapshot is finished. The next snapshot may use the same generation.
 
 use bytes::{Bytes, BytesMut};
-use redb::{ReadTransaction, TableDefinition};
+use redb::{ReadTransaction, ReadableTable as _, TableDefinition};
 
 use crate::batch::WriteBatch;
 use crate::database::{Database, existing};

@@ -1,7 +1,9 @@
 //! A writer without a thread: a simulation decides when it writes.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::writer::WriterThread;
 
@@ -35,7 +37,7 @@ impl Steps {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<WriterThread>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

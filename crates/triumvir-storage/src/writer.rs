@@ -5,9 +5,11 @@ mod batches;
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(crate) use self::batches::WriterThread;
 use crate::batch::WriteBatch;
@@ -213,7 +215,7 @@ impl Writer {
     /// [`WriteError::Closed`].
     pub fn shutdown(&self) {
         self.inner.shared.close();
-        let thread = lock(&self.inner.thread).take();
+        let thread = self.inner.thread.lock().take();
         if let Some(thread) = thread
             && thread.thread().id() != thread::current().id()
             && thread.join().is_err()
@@ -306,16 +308,11 @@ impl Drop for Inner {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        lock(&self.queue)
+        self.queue.lock()
     }
 
     fn close(&self) {
         self.lock().closing = true;
         self.wake.notify_one();
     }
-}
-
-/// Locks `mutex` even if it is poisoned: a panic cannot leave its content half changed.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

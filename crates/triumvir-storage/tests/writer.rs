@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use redb::backends::InMemoryBackend;
-use redb::{StorageBackend, TableDefinition};
+use redb::{ReadableTable as _, StorageBackend, TableDefinition};
 use triumvir_storage::{
     Database, Limits, Options, RaftLog, RaftSnapshots, StorageError, WriteBatch, WriteError,
     Writer, existing,
@@ -56,29 +56,29 @@ impl Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, redb::BackendError> {
         self.state.memory.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), redb::BackendError> {
         self.state.memory.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), redb::BackendError> {
         self.state.memory.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), redb::BackendError> {
         let held = self.state.held.lock().unwrap();
         drop(self.state.released.wait_while(held, |held| *held).unwrap());
         if self.state.failing.load(Ordering::SeqCst) {
-            return Err(io::Error::other("the disk is gone"));
+            return Err(io::Error::other("the disk is gone").into());
         }
         self.state.syncs.fetch_add(1, Ordering::SeqCst);
         self.state.memory.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), redb::BackendError> {
         self.state.writes.fetch_add(1, Ordering::SeqCst);
         self.state.memory.write(offset, data)
     }
@@ -109,7 +109,7 @@ fn answer(key: u64, to: &Sender<Answer>) -> impl FnOnce(Result<(), WriteError>) 
 fn keys(database: &Database) -> Vec<u64> {
     let table = database.read().unwrap().open_table(TABLE).unwrap();
     table
-        .range::<u64>(..)
+        .range(..)
         .unwrap()
         .map(|row| row.unwrap().0.value())
         .collect()

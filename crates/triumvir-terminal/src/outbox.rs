@@ -6,7 +6,7 @@ use triumvir_client::Link;
 use triumvir_wire::limits::RESPONSE_BYTES_MAX;
 use triumvir_wire::v1::outbox_client::OutboxClient;
 use triumvir_wire::v1::{self, OutboxDestination, OutboxRow};
-use triumvir_wire::{Applied, Code, Failure};
+use triumvir_wire::{Applied, Failure};
 
 use crate::view;
 
@@ -46,7 +46,6 @@ impl Holder {
             Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
             Err(status) => return Err(Failure::from_status(&status)),
         };
-        check_version(&whole, request.filter.as_ref())?;
         while !whole.resume.is_empty() {
             request.resume = std::mem::take(&mut whole.resume);
             let answer = self.client.describe(self.timed(request.clone())).await;
@@ -77,15 +76,6 @@ impl Holder {
         &mut self,
         mut request: v1::RepairOutboxRequest,
     ) -> Result<(u64, u64), Failure> {
-        if request.filter.is_some() {
-            // An earlier holder would ignore the filter. There are no rows to count for this destination.
-            self.describe(v1::DescribeOutboxRequest {
-                destination: "-".to_owned(),
-                filter: request.filter.clone(),
-                ..Default::default()
-            })
-            .await?;
-        }
         let (mut rows, mut spared) = (0, 0);
         request.resume = Some(String::new());
         loop {
@@ -101,19 +91,6 @@ impl Holder {
             }
             request.resume = Some(answer.resume);
         }
-    }
-}
-
-fn check_version(
-    answer: &v1::DescribeOutboxResponse,
-    filter: Option<&v1::OutboxFilter>,
-) -> Result<(), Failure> {
-    match filter {
-        Some(_) if !answer.has_filters => Err(Failure::new(
-            Code::UnsupportedVersion,
-            "the holder has an earlier version, which cannot select rows",
-        )),
-        _ => Ok(()),
     }
 }
 

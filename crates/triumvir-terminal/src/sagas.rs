@@ -16,7 +16,7 @@ use crate::view;
 /// # Errors
 ///
 /// The cluster did not answer, or refused the call.
-pub async fn counts(client: &Client) -> Result<(Vec<SagaKind>, u64), Failure> {
+pub async fn counts(client: &Client) -> Result<Vec<SagaKind>, Failure> {
     // Every saga matches, so the leader scans nothing.
     let request = ListSagasRequest {
         ended: true,
@@ -24,7 +24,7 @@ pub async fn counts(client: &Client) -> Result<(Vec<SagaKind>, u64), Failure> {
         ..ListSagasRequest::default()
     };
     let listed = client.sagas().search(request).await?;
-    Ok((listed.kinds, listed.open_max))
+    Ok(listed.kinds)
 }
 
 /// `1 saga`, `2,000 sagas`.

@@ -88,7 +88,7 @@ impl Cluster {
         args.push(slot.folder().into());
         args.extend(extra.iter().cloned());
         if slot.name().is_replica() {
-            args.extend(self.hosting_args()?);
+            args.extend(self.hosting_args());
         }
         Ok(args)
     }

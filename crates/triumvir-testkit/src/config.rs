@@ -41,9 +41,6 @@ pub struct ClusterConfig {
     /// Those of the `databases` that have no process of their own: each replica runs a copy of the adapter. The copies
     /// get the timers and the adapter's settings among the `participant_args`.
     pub hosted: BTreeSet<String>,
-    /// Whether those use the certificates and ports of the replicas. Earlier releases cannot.
-    #[doc(hidden)]
-    pub shares_ports: bool,
     /// The parent of the cluster's folder. Default: the system's temporary folder.
     pub parent: Option<PathBuf>,
     /// Keeps the folder when the cluster is dropped. It is always kept after a failed start, after
@@ -79,7 +76,6 @@ impl ClusterConfig {
             participants: Vec::new(),
             databases: BTreeMap::new(),
             hosted: BTreeSet::new(),
-            shares_ports: false,
             parent: None,
             keep: false,
             deadline: Duration::from_secs(90),

@@ -2,10 +2,8 @@
 
 use std::ffi::OsString;
 
-use triumvir_transport::Role;
-
 use crate::error::ClusterError;
-use crate::{Cluster, Encryption, ProcessName};
+use crate::{Cluster, ProcessName};
 
 /// How the flags of a participant begin that a replica has with `--adapters-`.
 const SHARED: [&str; 6] = [
@@ -60,19 +58,16 @@ impl Cluster {
         self.wait_until(&format!("a holder of {name}"), probe).await
     }
 
-    /// The arguments with which a replica hosts the databases. Also makes the certificates that they need.
-    pub(crate) fn hosting_args(&self) -> Result<Vec<OsString>, ClusterError> {
+    /// The arguments with which a replica hosts the databases.
+    pub(crate) fn hosting_args(&self) -> Vec<OsString> {
         let config = &self.config;
         let mut args = Vec::<OsString>::new();
         let databases = config.databases.iter();
         for (name, url) in databases.filter(|(name, _)| config.hosted.contains(*name)) {
             args.extend(["--database".into(), format!("{name}={url}").into()]);
-            if config.encryption != Encryption::None && !config.shares_ports {
-                self.certificates.issue(Role::Participant, name)?;
-            }
         }
         if args.is_empty() {
-            return Ok(args);
+            return args;
         }
         let mut is_passed = false;
         for word in &config.participant_args {
@@ -84,6 +79,6 @@ impl Cluster {
             }
             args.extend(is_passed.then_some(word));
         }
-        Ok(args)
+        args
     }
 }

@@ -4,9 +4,11 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
 
 use crate::PortLease;
 use crate::error::ClusterError;
@@ -64,7 +66,7 @@ impl Relay {
         let own = gate.clone();
         thread::spawn(move || {
             for near in listener.incoming().flatten().take_while(|_| own.pass()) {
-                let entrance = *own.entrance.lock().unwrap_or_else(PoisonError::into_inner);
+                let entrance = *own.entrance.lock();
                 match entrance {
                     // If the server is down, this closes the connection.
                     Entrance::Open => drop(connect(&near, target, delay, &own)),
@@ -92,11 +94,7 @@ impl Relay {
     /// Sets what happens to new connections, like a firewall.
     #[doc(hidden)]
     pub fn set_entrance(&self, entrance: Entrance) {
-        *self
-            .gate
-            .entrance
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = entrance;
+        *self.gate.entrance.lock() = entrance;
     }
 
     /// Delivers what was held back.
@@ -115,17 +113,16 @@ impl Drop for Relay {
 
 impl Gate {
     fn set(&self, state: State) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.state.lock() = state;
         self.changed.notify_all();
     }
 
     /// Waits while the relay holds everything back. Returns false if it was dropped.
     fn pass(&self) -> bool {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = self
-            .changed
-            .wait_while(state, |state| *state == State::Held);
-        *state.unwrap_or_else(PoisonError::into_inner) == State::Open
+        let mut state = self.state.lock();
+        self.changed
+            .wait_while(&mut state, |state| *state == State::Held);
+        *state == State::Open
     }
 }
 

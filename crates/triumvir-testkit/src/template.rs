@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::process::Command;
 
 use crate::DatabaseServerError;
@@ -41,7 +41,7 @@ fn take(program: &Path) -> Option<PathBuf> {
     static TAKEN: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
     let templates = PathBuf::from(std::env::var_os(TEMPLATES)?);
     let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(program);
-    let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut taken = TAKEN.lock();
     taken.insert(name).then(|| templates.join(name.to_string()))
 }
 

@@ -1,13 +1,13 @@
 //! The credentials of a caller without a certificate: a token in a file that somebody renews, and the CA of the replicas.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::http::HeaderValue;
 
 use crate::CredentialsError;
-use crate::files::{anonymous_connector, read, without_mark};
+use crate::files::{anonymous_connector, read};
 
 /// The token in a directory of credentials. Kubernetes gives that of a service account this name, too.
 pub(crate) const TOKEN: &str = "token";
@@ -41,7 +41,7 @@ impl Bearer {
     /// The header `Authorization` with the token that is in the file now. While the file is being written, it is the last one.
     pub(crate) fn authorization(&self) -> HeaderValue {
         let now = authorization(&self.file);
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if let Ok(now) = now {
             *last = now;
         }
@@ -56,7 +56,7 @@ fn authorization(file: &Path) -> Result<HeaderValue, CredentialsError> {
         reason: reason.to_owned(),
     };
     let content = read(file.to_owned())?;
-    let token = without_mark(&content).trim_ascii();
+    let token = content.trim_ascii();
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(byte);
     if token.is_empty() {
         return Err(useless("it is empty"));

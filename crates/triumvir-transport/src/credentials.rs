@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use metrics::{describe_gauge, gauge};
+use parking_lot::{Mutex, MutexGuard};
 use tonic::codegen::http::{HeaderMap, HeaderValue, header};
 
 use crate::bearer::{Bearer, TOKEN};
@@ -300,7 +301,7 @@ impl Folder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 
     /// The credentials in use. If the files have changed, replaces them first. If the new files cannot

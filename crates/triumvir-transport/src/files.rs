@@ -87,12 +87,9 @@ impl Contents {
 }
 
 pub(crate) fn read(path: PathBuf) -> Result<Vec<u8>, CredentialsError> {
-    std::fs::read(&path).map_err(|source| CredentialsError::Read { path, source })
-}
-
-/// A text without the byte order mark that some editors add.
-pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+    let text = triumvir_wire::text::read_text(&path);
+    text.map(String::into_bytes)
+        .map_err(|source| CredentialsError::Read { path, source })
 }
 
 /// The usable content of a folder.
@@ -243,8 +240,7 @@ fn provider() -> CryptoProvider {
 
 /// The certificates in a PEM file. There is at least one.
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates: Result<Vec<_>, _> =
-        CertificateDer::pem_slice_iter(without_mark(pem)).collect();
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match certificates {
         Ok(certificates) if certificates.is_empty() => Err("it has no certificate".to_owned()),
         Ok(certificates) => Ok(certificates),

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::watch;
 use triumvir_wire::v1::revoked::Kind;
@@ -40,7 +41,7 @@ impl Revocations {
     /// Those of `cluster`. A replica and the adapters in its process share them, and so do all terms of an adapter.
     pub(crate) fn of(cluster: &str) -> Self {
         static ALL: Mutex<BTreeMap<String, Revocations>> = Mutex::new(BTreeMap::new());
-        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = ALL.lock();
         all.entry(cluster.to_ascii_lowercase()).or_default().clone()
     }
 
@@ -57,7 +58,7 @@ impl Revocations {
             }
         }
         let directories = self.0.directories.lock();
-        let mut directories = directories.unwrap_or_else(PoisonError::into_inner);
+        let mut directories = directories;
         if !directories.iter().any(|known| known == directory) {
             directories.push(directory.to_owned());
         }
@@ -76,7 +77,7 @@ impl Revocations {
 
     fn update(&self, change: impl FnOnce(&List) -> Option<List>) {
         let directories = self.0.directories.lock();
-        let directories = directories.unwrap_or_else(PoisonError::into_inner);
+        let directories = directories;
         let Some(list) = change(&self.0.list.borrow()) else {
             return;
         };

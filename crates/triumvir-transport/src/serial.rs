@@ -39,9 +39,9 @@ impl Serial {
             false => path.to_owned(),
         };
         let none = || format!("{} has no certificate", path.display());
-        let pem = std::fs::read(&path);
+        let pem = triumvir_wire::text::read_text(&path);
         let pem = pem.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-        let certificate = CertificateDer::from_pem_slice(crate::files::without_mark(&pem));
+        let certificate = CertificateDer::from_pem_slice(pem.as_bytes());
         let certificate = certificate.map_err(|_| none())?;
         crate::Identity::of(&certificate)
             .map_err(|error| format!("{}: {error}", path.display()))?;

@@ -7,6 +7,8 @@
 //! types in `triumvir-protocol`.
 
 mod address;
+#[doc(hidden)]
+pub mod batch_ids;
 mod bounded;
 pub mod copies;
 pub mod document;
@@ -18,12 +20,13 @@ pub mod message;
 pub mod outside;
 mod random_state;
 #[doc(hidden)]
-pub mod released;
-#[doc(hidden)]
 pub mod sagas;
 pub mod status;
 pub mod stored;
 mod support;
+#[doc(hidden)]
+pub mod symptom;
+pub mod text;
 pub mod versions;
 
 pub use address::{Address, AddressError, host, items};
@@ -38,7 +41,7 @@ pub use support::SupportService;
 /// The generated messages, clients and servers.
 pub mod v1 {
     #![allow(missing_docs, unreachable_pub, clippy::all, clippy::too_many_lines)]
-    tonic::include_proto!("triumvir.v1");
+    include!("../generated/triumvir.v1.rs");
     pub use crate::bounded::{CommitFrame, CommitRequest};
 }
 
@@ -46,8 +49,8 @@ pub mod v1 {
 #[doc(hidden)]
 pub mod participant {
     #![allow(missing_docs, unreachable_pub, clippy::all, clippy::too_many_lines)]
-    tonic::include_proto!("triumvir.participant.v1");
+    include!("../generated/triumvir.participant.v1.rs");
 }
 
 /// The compiled descriptors of every service, for gRPC reflection.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");

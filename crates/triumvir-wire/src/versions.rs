@@ -58,73 +58,12 @@ impl From<Versions> for v1::VersionRange {
 /// level is raised, each replica can go back to the version before.
 #[must_use]
 pub fn feature_level_max() -> u32 {
-    LOGOUT_LEVEL + u32::from(is_successor())
+    triumvir_protocol::sagas::REFUSAL_LEVEL + u32::from(is_successor())
 }
 
-/// The feature level since which the log has records of failed transactions.
-pub const FAILED_LEVEL: u32 = 1;
-
-/// The feature level since which the log says which participants are drained.
-pub const DRAIN_LEVEL: u32 = 2;
-
-/// The feature level of clusters that were restored after a loss. Their state says what they do not know.
-pub const RESTORE_LEVEL: u32 = 3;
-
-/// The feature level since which a cluster has an id, and notices that it has gone back.
-pub const LINEAGE_LEVEL: u32 = 4;
-
-/// The feature level since which the log has records of commits that a store may have lost.
-pub const LOSS_LEVEL: u32 = 4;
-
-/// The feature level since which the log has the numbers of journals in databases. Below it, they cannot register.
-pub const JOURNAL_LEVEL: u32 = 5;
-
-/// The feature level since which the log has records about outside resources.
-pub const OUTSIDE_LEVEL: u32 = 6;
-
-/// The feature level since which the log has sagas.
-pub const SAGA_LEVEL: u32 = 7;
-
-/// The feature level since which the log has the plans of workers, and the workers and terms of attempts.
-#[doc(hidden)]
-pub const PLAN_LEVEL: u32 = 8;
-
-/// The feature level since which sagas choose their path, queue signals, have children and schedules, and wait on disk.
-#[doc(hidden)]
-pub const FLOW_LEVEL: u32 = 9;
-
-/// The feature level since which the log says which callers and certificates are revoked.
-#[doc(hidden)]
-pub const REVOCATION_LEVEL: u32 = 10;
-
-/// The feature level since which heartbeats have numbers, and fields say why a saga is stuck.
-#[doc(hidden)]
-pub const FIELDS_LEVEL: u32 = triumvir_protocol::sagas::released::FIELDS_LEVEL;
-
-/// The feature level since which a saga keeps to one release of its code, and schedules have policies.
-#[doc(hidden)]
-pub const DEPLOY_LEVEL: u32 = triumvir_protocol::sagas::DEPLOY_LEVEL;
-
-/// The feature level since which most outcomes are on the shelf.
-#[doc(hidden)]
-pub const SEGMENT_LEVEL: u32 = 13;
-
-/// The feature level since which applications can carry votes. An earlier leader would adopt their transactions.
-#[doc(hidden)]
-pub const CARRIED_LEVEL: u32 = 14;
-
-/// The feature level since which workers run ahead through local steps, and a start can claim.
-#[doc(hidden)]
-pub const AHEAD_LEVEL: u32 = triumvir_protocol::sagas::AHEAD_LEVEL;
-
-/// The feature level since which the row of a webhook stays in its outbox. An earlier relay would send all of it again.
-/// From this level on, the id of a broker's message follows from its row, too.
-#[doc(hidden)]
-pub const DELIVERY_LEVEL: u32 = 16;
-
-/// The feature level since which the log says who has logged out of the console.
-#[doc(hidden)]
-pub const LOGOUT_LEVEL: u32 = 17;
+/// The level to which each leader raises its cluster, in the entry that activates it and without asking the members. So no
+/// code that proposes a record needs to know of lower levels. Only the replay of old entries does.
+pub const FEATURE_LEVEL_MIN: u32 = 17;
 
 /// Whether this process plays the next version of itself: one protocol version and one feature level more.
 /// Process tests upgrade a cluster to it.

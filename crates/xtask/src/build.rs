@@ -1,5 +1,5 @@
-//! The builds. The demo's has the program as users get it. That of the tests adds failpoints and switches for broken
-//! rules, and serves lints, tests, the simulator and the model checker. Both share one build of the dependencies.
+//! The build of the tests. It adds failpoints and switches for broken rules to the program, and serves lints, tests and the
+//! model checker. It shares its dependencies with the demo's build.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -21,11 +21,16 @@ const FEATURES_OF_FIRST: &str = "triumvir-adapter/failpoints,triumvir-messages/f
     triumvir-participant/mutants,\
     triumvir-replica/failpoints,triumvir-service/failpoints";
 
-/// The packages that the first lane leaves out. They need the client of a broker or of MariaDB, or take long.
+/// The simulator runs several times as fast with this option of cargo.
+pub(crate) const OPTIMISED: &str = "--config=profile.test.opt-level='s'";
+
+const PROGRAM: &str = "triumvir-cli";
+
+/// The packages whose tests the first lane leaves out. They need the client of a broker or of MariaDB, or take long.
 pub(crate) const NOT_IN_FIRST: [&str; 12] = [
     "triumvir-activemq",
     "triumvir-benches",
-    "triumvir-cli",
+    PROGRAM,
     "triumvir-demo",
     "triumvir-kafka",
     "triumvir-mariadb",
@@ -51,8 +56,22 @@ pub(crate) fn cargo(subcommand: &[&str]) -> Command {
     command
 }
 
-/// The same for the part of that build which the first lane needs.
+/// The same for the tests of the first lane.
 pub(crate) fn first_cargo(subcommand: &[&str]) -> Command {
+    without(NOT_IN_FIRST.into_iter(), subcommand)
+}
+
+/// The same for its program, which has no optional adapter.
+pub(crate) fn first_program_cargo(subcommand: &[&str]) -> Command {
+    let mut command = without(
+        NOT_IN_FIRST.into_iter().filter(|name| *name != PROGRAM),
+        subcommand,
+    );
+    command.arg("--features=triumvir-cli/failpoints,triumvir-cli/mutants");
+    command
+}
+
+fn without<'a>(packages: impl Iterator<Item = &'a str>, subcommand: &[&str]) -> Command {
     let mut command = cargo_command();
     command.args(subcommand);
     command.args([
@@ -62,20 +81,17 @@ pub(crate) fn first_cargo(subcommand: &[&str]) -> Command {
         "--features",
         FEATURES_OF_FIRST,
     ]);
-    command.args(NOT_IN_FIRST.map(|name| format!("--exclude={name}")));
+    command.args(packages.map(|name| format!("--exclude={name}")));
     command
 }
 
-/// Builds what `cargo run` builds, and returns its path.
-pub(crate) fn demo() -> anyhow::Result<PathBuf> {
-    let mut command = cargo_command();
-    command.args(["build", "--locked", "--bin", "triumvir"]);
-    find(command, "triumvir")
-}
-
-/// Builds the tests of the first lane.
-pub(crate) fn first() -> anyhow::Result<()> {
-    process::run(&mut first_cargo(&["build", "--profile", "test", "--tests"]))
+/// Builds the tests of the first lane, and returns the path of its program.
+pub(crate) fn first() -> anyhow::Result<PathBuf> {
+    process::run(&mut first_cargo(&["build", "--profile", "test", "--tests"]))?;
+    binary(
+        first_program_cargo(&["build", "--profile", "test"]),
+        "triumvir",
+    )
 }
 
 /// Whether all tests have been built in this checkout.
@@ -87,7 +103,7 @@ pub(crate) fn exists() -> bool {
 pub(crate) fn check_install() -> anyhow::Result<()> {
     crate::tools::prepare_build()?;
     let mut command = cargo_command();
-    command.args(["check", "--locked", "--package", "triumvir-cli"]);
+    command.args(["check", "--locked", "--package", PROGRAM]);
     without_warnings(command.args(RELEASE).args(without_c_libraries()?))
 }
 
@@ -98,9 +114,14 @@ pub(crate) fn without_c_libraries() -> anyhow::Result<[String; 3]> {
     Ok(["rdkafka", "z", "zstd"].map(option))
 }
 
-/// Builds the program `name`, and returns its path.
-pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
+/// Builds the program `name` with these options of cargo, and returns its path.
+pub(crate) fn program(name: &str, options: &[&str]) -> anyhow::Result<PathBuf> {
     let mut command = cargo(&["build", "--profile", "test"]);
+    command.args(options);
+    binary(command, name)
+}
+
+fn binary(mut command: Command, name: &str) -> anyhow::Result<PathBuf> {
     // With an example, cargo selects the same features of dependencies as with tests.
     command.args(["--bin", name, "--example", "purchase"]);
     find(command, name)

@@ -32,7 +32,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn check(args: &Args) -> anyhow::Result<()> {
-    let program = build::program("triumvir")?;
+    let program = build::program("triumvir", &[])?;
     let mut rules = args.rules.iter();
     rules.try_for_each(|rule| notice(rule, args.seed, &program))
 }

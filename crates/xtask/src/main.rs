@@ -20,6 +20,7 @@ mod languages;
 mod model;
 mod node;
 mod process;
+mod proto;
 mod python;
 mod references;
 mod release;
@@ -50,6 +51,8 @@ enum Task {
     Tidy,
     /// Generate the pages in docs/reference: commands, settings, metrics and more.
     References,
+    /// Generate the Rust code for the files in proto/.
+    Proto,
     /// Build the manual as a site with search, in target/site.
     Site,
     /// Check the package for Python, and the examples that use it, with ruff and mypy.
@@ -88,6 +91,7 @@ fn main() -> anyhow::Result<()> {
         Task::Check(args) => check::run_check(&args),
         Task::Tidy => tidy::run(),
         Task::References => references::write(),
+        Task::Proto => proto::write(),
         Task::Site => site::build().map(|site| println!("{}", site.join("index.html").display())),
         Task::Python => python::check(),
         Task::Go => go::check(),

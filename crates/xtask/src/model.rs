@@ -14,7 +14,7 @@ pub(crate) struct Args {
 }
 
 fn checker(args: &[&str]) -> anyhow::Result<()> {
-    process::run(process::command(build::program("triumvir-model")?).args(args))
+    process::run(process::command(build::program("triumvir-model", &[])?).args(args))
 }
 
 /// Visits every state of the short runs, however slow the machine is.

@@ -27,7 +27,7 @@ const NOTICE: &str =
 
 /// Rewrites the pages.
 pub(crate) fn write() -> anyhow::Result<()> {
-    for (name, text) in pages(&build::program("triumvir")?)? {
+    for (name, text) in pages(&build::program("triumvir", &[])?)? {
         fs::write(root().join(DIRECTORY).join(name), text)?;
     }
     Ok(())

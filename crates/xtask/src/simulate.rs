@@ -4,6 +4,8 @@ use std::ffi::OsStr;
 
 use crate::{build, process};
 
+const SIMULATOR: &str = "triumvir-simulation";
+
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Args {
@@ -13,11 +15,18 @@ pub(crate) struct Args {
 }
 
 fn simulate(flags: &[impl AsRef<OsStr>]) -> anyhow::Result<()> {
-    process::run(process::command(build::program("triumvir-simulation")?).args(flags))
+    let simulator = build::program(SIMULATOR, &[build::OPTIMISED])?;
+    process::run(process::command(simulator).args(flags))
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     simulate(&args.flags)
+}
+
+/// The first of the fixed seeds, with the build that the gate has anyway.
+pub(crate) fn first_seeds() -> anyhow::Result<()> {
+    let mut simulator = process::command(build::program(SIMULATOR, &[])?);
+    process::run(simulator.args(["--start=1", "--seeds=6", "--seconds=1"]))
 }
 
 /// The same code always gives the same result with these.

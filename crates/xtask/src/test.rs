@@ -7,7 +7,6 @@ mod plain;
 mod suite;
 
 pub(crate) use self::environment::Environment;
-use self::suite::BINARY;
 pub(crate) use self::suite::{Suite, names_of};
 use crate::lanes::{Lane, Runner, Table, Tier};
 use crate::servers::Servers;

@@ -157,7 +157,7 @@ async fn drop_from_batch(is_marked: bool) -> anyhow::Result<()> {
         json!({"batch": !is_marked, "publish": messages}),
     );
     let txn = match is_marked {
-        true => triumvir_wire::released::mark_batch(client.draw_txn()),
+        true => triumvir_wire::batch_ids::mark_batch(client.draw_txn()),
         false => client.draw_txn(),
     };
     let batch = client.transaction().id(txn);

@@ -10,7 +10,7 @@ const KIND: &str = "rust";
 fn client(one_phase: bool) -> anyhow::Result<Triumvir> {
     let builder = Triumvir::builder()
         .replicas(var("GRPC_REPLICAS")?.split(','))
-        .credentials(Credentials::load(var("CREDENTIALS")?)?);
+        .credentials(Credentials::load(var("TRIUMVIR_CREDENTIALS")?)?);
     Ok(builder.one_phase(one_phase).build()?)
 }
 

@@ -40,7 +40,7 @@ impl Application {
             .map(|slot| slot.https_address().to_string())
             .collect();
         remove_variables(&mut command);
-        command.env("REPLICAS", replicas.join(","));
+        command.env("TRIUMVIR_REPLICAS", replicas.join(","));
         // Node.js makes its standard error non-blocking. If that were ours, all writers would fail whenever it is full.
         let (log, its_log) = std::io::pipe()?;
         std::thread::spawn(move || {

@@ -143,7 +143,10 @@ impl Scenario {
                 .env("GRPC_REPLICAS", replicas.join(","))
                 .env("DATABASE", server)
                 .env("DATABASE_PORT", pair.address.port().to_string())
-                .env("CREDENTIALS", system.cluster.issue(Role::Client, kind)?)
+                .env(
+                    "TRIUMVIR_CREDENTIALS",
+                    system.cluster.issue(Role::Client, kind)?,
+                )
                 .env("PYTHONPATH", path("clients/python/client/src"))
                 .kill_on_drop(true);
             applications.insert(*kind, Application::command(&system, command)?);

@@ -44,14 +44,13 @@ async fn a_worker_runs_and_undoes_sagas() -> anyhow::Result<()> {
     });
     let application = async {
         sagas.start("order/good", 1).await?;
+        let txn = client.draw_txn();
+        sagas.start_in(txn, "order/bad", 10).await?;
         client
-            .transact(|attempt| async move {
-                attempt.at("orders", add("placed", 1));
-                sagas
-                    .start_in(attempt.txn(), "order/bad", 10)
-                    .await
-                    .map(drop)
-            })
+            .transaction()
+            .id(txn)
+            .at("orders", add("placed", 1))
+            .commit()
             .await?;
         for (card, state) in [("bad", SagaState::Undone), ("good", SagaState::Done)] {
             let name = format!("order/{card}");

@@ -4,6 +4,8 @@ use anyhow::ensure;
 use serde_json::json;
 use triumvir_tests::{FIRST, Setup, System};
 
+use triumvir_wire::versions::feature_level_max;
+
 use super::api::{Orders, PATIENT, call, id};
 use super::commands::check;
 
@@ -59,6 +61,47 @@ async fn steps_are_given_up() -> anyhow::Result<()> {
         saga["timeline"][1]["kind"] == "given-up" && saga["timeline"][0]["worker"] == "shop-7",
         "{saga}"
     );
+    Ok(())
+}
+
+/// Proves: a call that refuses is compensated exactly if an earlier attempt has failed, also with a wait in between.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_does_not_cover_an_earlier_attempt() -> anyhow::Result<()> {
+    let mut system = System::start_with(Setup::clear_text()).await?;
+    system.wait_level(feature_level_max()).await?;
+    let orders = Orders::at(&system, &FIRST)?;
+    let undone =
+        |name| json!({"name": name, "kind": "call", "undo": true, "timeout_millis": PATIENT});
+    let claim = json!({"steps": [undone("book"), undone("charge"), call("ship")]});
+    let (error, later) = (
+        json!({"error": "504"}),
+        json!({"later": {"after_millis": 0}}),
+    );
+    for (key, earlier) in [
+        ("1", vec![]),
+        ("2", vec![&later]),
+        ("3", vec![&error]),
+        ("4", vec![&error, &later]),
+    ] {
+        orders.start(key).await?;
+        orders.run_as(&claim, "book", json!([])).await?;
+        for how in &earlier {
+            let charge = orders.claim_as(&claim, "charge").await?;
+            orders.abort(&charge, (*how).clone()).await?;
+        }
+        let charge = orders.claim_as(&claim, "charge").await?;
+        orders.abort(&charge, json!({"refused": "409"})).await?;
+        if earlier.contains(&&error) {
+            let refund = orders.run_as(&claim, "undo charge", json!([])).await?;
+            ensure!(
+                refund["given_up"] == true && refund["step_key"] == charge["key"],
+                "{refund}"
+            );
+        }
+        orders.run_as(&claim, "undo book", json!([])).await?;
+        let saga = orders.wait_for(key, "state", "undone").await?;
+        ensure!(saga["cause"] == "409", "{saga}");
+    }
     Ok(())
 }
 

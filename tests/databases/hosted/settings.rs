@@ -1,6 +1,5 @@
 //! The settings of hosted databases.
 
-use std::net::TcpListener;
 use std::path::Path;
 
 use anyhow::ensure;
@@ -34,7 +33,7 @@ async fn run(
 async fn databases_come_from_flags_variables_and_the_file() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("server.toml");
-    let tables = "[database.orders]\nurl_file = 'gone'\nport = 7601\ntimers.fence = '1h'\n";
+    let tables = "[database.orders]\nurl_file = 'gone'\nconnections = 7\ntimers.fence = '1h'\n";
     std::fs::write(&file, tables)?;
     let line = format!(
         "server --config server.toml --dump-config --database orders={URL} --database stock=file:stock.url"
@@ -45,7 +44,7 @@ async fn databases_come_from_flags_variables_and_the_file() -> anyhow::Result<()
     let words = dump.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
         "[database.old-orders] # url is not shown # environment",
-        "port = 7601 # file",
+        "connections = 7 # file",
         "timers = { fence = \"1h\" }",
         "[database.stock] url_file = \"stock.url\" # flag",
     ] {
@@ -53,7 +52,7 @@ async fn databases_come_from_flags_variables_and_the_file() -> anyhow::Result<()
     }
     std::fs::write(&file, &dump)?;
     let (status, again) = run(folder.path(), &line, &variables).await?;
-    ensure!(status == 0 && again.contains("port = 7601"), "{again}");
+    ensure!(status == 0 && again.contains("connections = 7"), "{again}");
     Ok(())
 }
 
@@ -62,10 +61,8 @@ async fn databases_come_from_flags_variables_and_the_file() -> anyhow::Result<()
 async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
-    ensure!(run(folder, "cert init certs", &[]).await?.0 == 0);
-    let leases = PortLease::take_together(&[0, 1, 100])?;
-    let (own, taken) = (leases[0].address(), leases[1].address());
-    let _listener = TcpListener::bind(taken)?;
+    let leases = PortLease::take_together(&[0, 100])?;
+    let own = leases[0].address();
     let table = |keys: &str| format!("[database.orders]\nurl = '{URL}'\n{keys}");
     let flags = [
         (format!("--database {URL}?a=b"), "expected NAME=URL"),
@@ -80,10 +77,6 @@ async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
         (format!("--database a={URL}?sslmode=never"), "sslmode"),
         (format!("--database a=file:{URL}"), "cannot be read"),
         (
-            format!("--database a={URL} --adapters-tls certs"),
-            "the replica has no --tls",
-        ),
-        (
             format!("--database a={URL} --adapters-takeover-after 1ms"),
             "at least 100ms",
         ),
@@ -97,14 +90,17 @@ async fn wrong_settings_are_refused_at_the_start() -> anyhow::Result<()> {
         (table("timers.fance = '1s'"), "fance"),
         (table("connections = 0"), "at least 1"),
         (
-            format!("tls = 'certs/replica-1'\n{}", table("port = 0")),
-            "cert issue DIR participant orders",
+            table("port = 7601"),
+            "uses the port and the certificate of its replica",
         ),
         (
-            table(&format!("port = {}", own.port() + 100)),
-            "for something else",
+            table("tls = 'certs'"),
+            "uses the port and the certificate of its replica",
         ),
-        (table(&format!("port = {}", taken.port())), "in use"),
+        (
+            "adapters.tls = 'certs'".to_owned(),
+            "uses the port and the certificate of its replica",
+        ),
     ];
     let flags = flags.map(|(flags, words)| (flags, String::new(), words));
     let files = files.map(|(file, words)| (String::new(), file, words));

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use triumvir_client::{Code, CommitError, TransactError, TxnId};
+use triumvir_client::TxnId;
 use triumvir_testkit::Cluster;
 use triumvir_tests::{FIRST, PARTICIPANTS, Setup, Shop, gid};
 
@@ -147,7 +147,6 @@ async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyh
     shop.client().check_participants(&[orders]).await?;
     let checked = shop.client().check_participants(&PARTICIPANTS).await;
     ensure!(checked.is_err_and(|failure| failure.detail.contains(stock)));
-    check_transact_stops_preparing(&shop).await?;
     let txn = triumvir_client::draw_txn();
     let (status, answer) = commit(&shop, txn, &PARTICIPANTS).await?;
     let detail = answer["detail"].as_str().unwrap_or_default();
@@ -159,25 +158,5 @@ async fn transactions_over_a_database_that_is_down_are_refused_at_once() -> anyh
     shop.prepare(orders, txn, 1).await?;
     let (status, answer) = commit(&shop, txn, &[orders]).await?;
     ensure!(status == 200, "{answer}");
-    Ok(())
-}
-
-/// `stock` is down. The database of that name on the shop's server stands for its own, where nobody rolls back.
-async fn check_transact_stops_preparing(shop: &Shop) -> anyhow::Result<()> {
-    for _ in 0..3 {
-        let refused = shop.client().transact(|attempt| async move {
-            let branch = attempt.postgres("stock");
-            let all = [vec!["begin".to_owned()], branch.first, branch.last].concat();
-            let all: Vec<_> = all.iter().map(String::as_str).collect();
-            shop.server.psql("stock", &all).await.map(drop)
-        });
-        match refused.await {
-            Err(TransactError::Commit(CommitError::Refused(why)))
-                if why.code == Code::ParticipantAway => {}
-            other => anyhow::bail!("{other:?}"),
-        }
-    }
-    let prepared = shop.prepared().await?;
-    ensure!(prepared.len() == 1, "{prepared:?}");
     Ok(())
 }

@@ -114,7 +114,10 @@ pub(crate) fn application(
     let mut command = Command::new(&line[0]);
     command
         .args(&line[1..])
-        .env("REPLICAS", format!("127.0.0.1:1,{}", addresses.join(",")))
+        .env(
+            "TRIUMVIR_REPLICAS",
+            format!("127.0.0.1:1,{}", addresses.join(",")),
+        )
         .env("PGHOST", server.ip().to_string())
         .env("PGPORT", server.port().to_string())
         .env("PGUSER", "app")
@@ -129,6 +132,6 @@ pub(crate) fn application(
 pub(crate) fn encrypted(shop: &Shop, line: &[PathBuf]) -> anyhow::Result<Command> {
     let credentials = shop.system.cluster.issue(Role::Client, "shop")?;
     let mut command = application(shop, line, ProcessSlot::https_address);
-    command.env("CREDENTIALS", credentials);
+    command.env("TRIUMVIR_CREDENTIALS", credentials);
     Ok(command)
 }

@@ -1,13 +1,14 @@
 //! Databases that hang, are full, are down, or have two adapters.
 
 use anyhow::ensure;
-use triumvir_client::{CommitError, draw_txn};
+use triumvir_client::{CommitError, draw_txn, prepared};
 use triumvir_postgres::{Console, PostgresConfig, check};
 use triumvir_testkit::{Cluster, Postgres};
 use triumvir_tests::{
     DEADLINE, PARTICIPANTS, Setup, Shop, System, before_commit, is_hosted, orders,
     refused_database, refused_start, stock, vote_no,
 };
+use triumvir_wire::document::branch::Branch;
 
 /// Proves: a hanging database does not block its adapter. New work is refused with the reason, and
 /// is accepted again when the database answers.
@@ -94,13 +95,24 @@ async fn commit_soon(shop: &mut Shop) -> anyhow::Result<()> {
     let (client, server) = (system.client.clone(), &*server);
     let probe = async |_: &mut Cluster| {
         let insert = "insert into orders (attempt) values (1)";
-        let committed = client.transact(|attempt| async move {
-            let branch = attempt.postgres("orders");
-            let (first, last) = (branch.first.join("; "), branch.last.join("; "));
-            let work = ["set role app", "begin", &first, insert, &last];
-            server.psql("orders", &work).await.map(drop)
-        });
-        committed.await.map(drop).map_err(|error| error.to_string())
+        let txn = draw_txn();
+        let branch = Branch::postgres("orders", txn, "");
+        let (first, last) = (branch.first.join("; "), branch.last.join("; "));
+        let work = ["set role app", "begin", &first, insert, &last];
+        server
+            .psql("orders", &work)
+            .await
+            .map_err(|error| error.to_string())?;
+        let committed = client
+            .transaction()
+            .id(txn)
+            .at("orders", prepared())
+            .commit()
+            .await;
+        if committed.is_err() {
+            let _ = client.abort_at(txn, ["orders".to_owned()]).await;
+        }
+        committed.map(drop).map_err(|error| error.to_string())
     };
     Ok(system
         .cluster

@@ -348,7 +348,6 @@ tls = "/etc/triumvir/tls"
 [database.orders]
 url = "postgres://app:PASSWORD@db1.example.com/orders"
 allow_sql = true
-port = 7601
 """
 
 
@@ -358,7 +357,7 @@ def adoption(desk):
     (tv1.home / "server.toml").write_text(BY_HAND)
     tv1(f"""dpkg --install {desk.home / PACKAGE}; grep '^replica = 1$' /etc/triumvir/server.toml
         triumvir cert init certs --cluster production --replicas 1=tv1.example.com --participants orders
-        cp -r certs/replica-1 certs/participant-orders /etc/triumvir/tls; chown -R triumvir /etc/triumvir/tls
+        cp -r certs/replica-1 /etc/triumvir/tls; chown -R triumvir /etc/triumvir/tls
         cp server.toml /etc/triumvir
         dpkg --install {desk.home / PACKAGE}; cmp server.toml /etc/triumvir/server.toml
         systemctl start triumvir""")
@@ -370,13 +369,10 @@ def adoption(desk):
     commits("operator-admin")
     printed = tv1("""mkdir certs/settings
         sed 's/^replica.*/directory = "."/; s/^tls.*/tls = "tls"/' server.toml > certs/settings/server.toml
-        sed -i /^port/d certs/settings/server.toml
         triumvir cluster update certs; triumvir install --replace certs/machines/tv1.example.com""")
     assert "restarted, and is ready" in printed, printed
     commits("application")
-    tv1("rm -r /etc/triumvir/tls/participant-orders; systemctl reload triumvir")
-    wait("only the replica's ports", lambda: len(tv1("ss -Hltn").splitlines()) == 3)
-    commits("application")
+    assert len(tv1("ss -Hltn").splitlines()) == 3
 
 
 if __name__ == "__main__":

@@ -30,7 +30,7 @@ fn worker(
         .arg("-B")
         .arg(&line[1])
         .arg(name)
-        .env("PYTHONPATH", source.join("clients/python/src"))
+        .env("PYTHONPATH", source.join("clients/python/client/src"))
         .env("TRIUMVIR_REPLICAS", replicas.collect::<Vec<_>>().join(","))
         .env("PGHOST", database.address().ip().to_string())
         .env("PGPORT", database.address().port().to_string())

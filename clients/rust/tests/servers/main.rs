@@ -15,7 +15,6 @@ mod shop;
 mod standby;
 mod test_server;
 mod waits;
-mod without_drivers;
 
 use self::one_phase::{choice, lost, table};
 

@@ -1,7 +1,5 @@
 //! Tells the cluster of commits that the store may have lost. It shows them until an operator acknowledges that.
 
-use std::time::Duration;
-
 use tokio::time::sleep;
 use triumvir_client::TxnId;
 use triumvir_protocol::{Loss, Record};
@@ -9,14 +7,9 @@ use triumvir_wire::{ids, v1};
 
 use super::{Cluster, RETRY};
 
-/// How often a cluster that cannot record losses yet is asked again.
-const UPGRADE_RETRY: Duration = Duration::from_secs(10);
-
 impl Cluster {
     /// Reports that the store may lack the committed `txns`, or unknown ones if there are none. `why` is a clause such as
     /// "the server was restored". Returns once the cluster has recorded this; only then may the adapter forget it.
-    ///
-    /// A cluster that is not upgraded yet gets the report later, if this process still runs.
     pub async fn report_loss(&self, why: &str, txns: impl IntoIterator<Item = TxnId>) {
         let mut txns: Vec<_> = txns.into_iter().collect();
         txns.sort_unstable();
@@ -29,26 +22,8 @@ impl Cluster {
             count,
             txns: latest.map(ids::txn_bytes).collect(),
         };
-        if !self.offer(&loss).await {
-            tracing::warn!("the cluster cannot show the loss until all replicas are upgraded");
-            let cluster = self.clone();
-            tokio::spawn(async move {
-                while !cluster.offer(&loss).await {
-                    sleep(UPGRADE_RETRY).await;
-                }
-            });
-        }
-    }
-
-    /// Waits for the cluster's answer: whether it has recorded the loss.
-    async fn offer(&self, loss: &v1::Loss) -> bool {
-        loop {
-            match self.client.report_loss(&self.name, loss.clone()).await {
-                Ok(recorded) => return recorded,
-                Err(failure) => {
-                    tracing::warn!(%failure, "the cluster has not recorded the loss yet; trying again");
-                }
-            }
+        while let Err(failure) = self.client.report_loss(&self.name, loss.clone()).await {
+            tracing::warn!(%failure, "the cluster has not recorded the loss yet; trying again");
             sleep(RETRY).await;
         }
     }

@@ -129,15 +129,8 @@ impl Contact {
         let members = self.members().map_or(0, |members| members.entries.len());
         let (mut all, mut answered) = (None::<v1::ContestResponse>, BTreeSet::new());
         while let Some(answer) = calls.next().await {
-            let answer = match answer {
-                Ok(Ok(answer)) => answer.into_inner(),
-                // An earlier version. It decides when the copy registers.
-                Ok(Err(status)) if is_unknown_call(&status) => {
-                    all.get_or_insert_default();
-                    continue;
-                }
-                _ => continue,
-            };
+            let Ok(Ok(answer)) = answer else { continue };
+            let answer = answer.into_inner();
             let all = all.get_or_insert_default();
             all.holder = answer.holder;
             all.is_registered |= answer.is_registered;
@@ -179,14 +172,6 @@ impl Contact {
             });
         }
     }
-}
-
-/// An earlier version refuses a call that it does not know as not permitted, if connections are encrypted.
-fn is_unknown_call(status: &tonic::Status) -> bool {
-    matches!(
-        status.code(),
-        tonic::Code::Unimplemented | tonic::Code::PermissionDenied
-    )
 }
 
 impl<S: JournalServer> Copy<S> {

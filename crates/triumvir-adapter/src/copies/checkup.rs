@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
-use triumvir_wire::released::Symptom;
+use triumvir_wire::symptom::Symptom;
 use triumvir_wire::v1::CopyFault;
 
 use super::standby::Copy;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use triumvir_faults::database::DatabaseFault;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{Changes, Header, Job, Wanted};
-use triumvir_wire::released::Symptom;
+use triumvir_wire::symptom::Symptom;
 use triumvir_wire::v1::CopyFault;
 
 use super::revocations::Kept;

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
@@ -71,7 +71,7 @@ pub async fn contained<T: Send + 'static>(
 /// There are no threads.
 pub fn lasting_runtime(participant: &str) -> std::io::Result<Handle> {
     static ALL: Mutex<BTreeMap<String, Runtime>> = Mutex::new(BTreeMap::new());
-    let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut all = ALL.lock();
     if let Some(runtime) = all.get(participant) {
         return Ok(runtime.handle().clone());
     }

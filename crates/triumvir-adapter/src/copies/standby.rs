@@ -41,7 +41,6 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The pause after a problem that an operator must fix.
 const PROBLEM: Duration = Duration::from_secs(2);
 /// How long a refusal stays on display while others have the lock, and do not show that the cluster has accepted them.
-/// A holder of revision 634e3262 never shows that.
 const STILL_REFUSED: Duration = Duration::from_secs(120);
 
 const DIRECTORY: &str =

@@ -5,7 +5,6 @@ use std::time::Duration;
 use triumvir_participant::Finding;
 
 use super::Database;
-use super::frame::lock;
 use crate::Waits;
 
 /// Prepared work is old after this time, or after twice the time for which it may wait for its commit request.
@@ -54,7 +53,7 @@ pub(super) fn update<D: Database>(database: &D) {
             &format!("{list}, with the sessions that wait behind them"),
         ));
     }
-    *lock(&frame.findings) = findings;
+    *frame.findings.lock() = findings;
 }
 
 fn prepared(count: usize) -> String {

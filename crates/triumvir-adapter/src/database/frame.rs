@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use triumvir_participant::{Config, DataFolder, Finding, JournalReader, Registered, TxnId};
@@ -82,7 +83,7 @@ async fn keep_connections<D: Database>(
             if failed.is_some() {
                 pause = KEEP_AGAIN;
             }
-            *lock(&frame.failed_probe) = failed.map(|error| error.to_string());
+            *frame.failed_probe.lock() = failed.map(|error| error.to_string());
             let open = D::Server::connect(&session.facts);
             frame.questions.keep_one(session.number, open).await;
         }
@@ -113,7 +114,7 @@ pub struct Voting {
 
 impl Drop for Voting {
     fn drop(&mut self) {
-        lock(&self.all).remove(&self.txn);
+        self.all.lock().remove(&self.txn);
     }
 }
 
@@ -205,12 +206,12 @@ impl<S: Server, F: Clone> Frame<S, F> {
     /// See [`Resource::trouble`](triumvir_participant::Resource::trouble).
     pub fn trouble(&self) -> Option<String> {
         let down = self.session().err().map(|error| error.to_string());
-        down.or_else(|| lock(&self.failed_probe).clone())
+        down.or_else(|| self.failed_probe.lock().clone())
     }
 
     /// See [`Resource::findings`](triumvir_participant::Resource::findings).
     pub fn findings(&self) -> Vec<Finding> {
-        lock(&self.findings).clone()
+        self.findings.lock().clone()
     }
 
     /// See [`Resource::registered`](triumvir_participant::Resource::registered).
@@ -257,7 +258,7 @@ impl<S: Server, F: Clone> Frame<S, F> {
     /// what is neither voting nor a branch is the work of an interrupted vote.
     #[must_use]
     pub fn voting(&self, txn: TxnId) -> Voting {
-        lock(&self.voting).insert(txn);
+        self.voting.lock().insert(txn);
         Voting {
             txn,
             all: self.voting.clone(),
@@ -265,12 +266,12 @@ impl<S: Server, F: Clone> Frame<S, F> {
     }
 
     pub(super) fn is_voting(&self, txn: TxnId) -> bool {
-        lock(&self.voting).contains(&txn)
+        self.voting.lock().contains(&txn)
     }
 
     /// The prepared transactions that the last round found and did not finish.
     pub fn orphans(&self) -> BTreeMap<String, Orphan<F>> {
-        lock(&self.orphans).clone()
+        self.orphans.lock().clone()
     }
 
     /// Repeats `attempt` until a piece of a branch has ended. If an operator must find out how it ended, waits for that.
@@ -337,8 +338,4 @@ impl<S: Server, F: Clone> Frame<S, F> {
         }
         std::future::pending().await
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

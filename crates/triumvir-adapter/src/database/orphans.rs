@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use triumvir_participant::{Registered, TxnId};
 use triumvir_protocol::Decision;
 
-use super::frame::lock;
 use super::{Database, Facts, Session, Step, carried, findings};
 use crate::{Rounds, Waits};
 
@@ -136,7 +135,7 @@ async fn sweep_once<D: Database>(
     database.begin_round(session, registered, &found).await?;
     frame.set_checked();
     if found.is_empty() {
-        lock(&frame.orphans).clear();
+        frame.orphans.lock().clear();
         return Ok(EVERY);
     }
     let (name_age, led) = frame.cluster.ages(registered.name_since).await;
@@ -183,7 +182,7 @@ async fn sweep_once<D: Database>(
             listed.insert(name, orphan);
         }
     }
-    *lock(&frame.orphans) = listed;
+    *frame.orphans.lock() = listed;
     Ok(due)
 }
 

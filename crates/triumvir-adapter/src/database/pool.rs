@@ -1,9 +1,10 @@
 //! A pool of connections.
 
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
@@ -157,7 +158,7 @@ impl<C: Connection> Pool<C> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Free<C>>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free.lock()
     }
 }
 

@@ -3,10 +3,10 @@
 mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use triumvir_client::{ListSagasRequest, SagaPlan, SagaStep};
@@ -149,7 +149,7 @@ impl Relayed {
     }
 
     fn started(&self) -> MutexGuard<'_, BTreeSet<(String, String)>> {
-        self.started.lock().unwrap_or_else(PoisonError::into_inner)
+        self.started.lock()
     }
 
     /// Records what is committed and what has arrived. The brokers have these `contents`.

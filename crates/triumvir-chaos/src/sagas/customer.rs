@@ -19,10 +19,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(600);
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Sagas<'_> {
-    pub(super) async fn customer(&self, mut rng: StdRng, has_tours: bool, until: &Until) {
+    pub(super) async fn customer(&self, mut rng: StdRng, until: &Until) {
         while !until.is_reached() {
             pause(&mut rng).await;
-            let is_tour = has_tours && rng.random_bool(0.35);
+            let is_tour = rng.random_bool(0.35);
             let kind = if is_tour {
                 self.tour_kind()
             } else {

@@ -1,6 +1,6 @@
 //! The sagas of a run. Each is an order: `reserve`, the call `charge`, `pack`, the wait `approved`, and `ship`. A step or
-//! its compensation appends to the saga's list at two participants, so it shows if one runs twice. If the cluster
-//! has the feature level, some are [tours](tour) instead, and others run under [deploys](releases).
+//! its compensation appends to the saga's list at two participants, so it shows if one runs twice. Some
+//! are [tours](tour) instead, and others run under [deploys](releases).
 
 mod customer;
 mod operator;
@@ -9,17 +9,16 @@ mod tour;
 mod worker;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use triumvir_client::{Code, Failure, Part, TxnId};
 use triumvir_wire::sagas::state_word;
-use triumvir_wire::versions::{DEPLOY_LEVEL, FLOW_LEVEL};
 
 use crate::command::RunArgs;
 use crate::history::{EFFECTS, Record, Recorder, Saga};
@@ -79,34 +78,19 @@ impl<'a> Sagas<'a> {
         let mut next = || StdRng::from_rng(&mut rng);
         let count = (args.rate / 2).clamp(1, CUSTOMERS_MAX);
         let (all_started, all_ended) = (CancellationToken::new(), CancellationToken::new());
-        let level = self.feature_level().await;
-        let has_tours = level >= FLOW_LEVEL;
-        let customers = join_all((0..count).map(|_| self.customer(next(), has_tours, until)));
-        let plans = [self.order_plan(), self.tour_plan()]
-            .into_iter()
-            .take(1 + usize::from(has_tours));
+        let customers = join_all((0..count).map(|_| self.customer(next(), until)));
+        let plans = [self.order_plan(), self.tour_plan()].into_iter();
         let plans = plans.flat_map(|plan| std::iter::repeat_n(plan, count as usize + 1));
         let workers = join_all(plans.map(|plan| self.worker(plan, next(), &all_ended)));
-        let releases = (level >= DEPLOY_LEVEL).then(|| releases::draw(&mut next()));
+        let releases = releases::draw(&mut next());
         let versions = if next().random() { [1, 2] } else { [0, 0] };
         let is_canary: bool = next().random();
-        let both = releases
-            .iter()
-            .flatten()
-            .zip(versions)
-            .zip([!is_canary, is_canary]);
+        let both = releases.iter().zip(versions).zip([!is_canary, is_canary]);
         let deploys = join_all(
             both.map(|(release, leaves)| self.deploy(release, leaves, next(), until, &all_ended)),
         );
         let customers = async {
-            tokio::join!(
-                customers,
-                join_all(
-                    releases
-                        .iter()
-                        .map(|both| self.start_under_deploys(both, until))
-                )
-            );
+            tokio::join!(customers, self.start_under_deploys(&releases, until));
             all_started.cancel();
         };
         let operator = async {
@@ -123,15 +107,6 @@ impl<'a> Sagas<'a> {
             _ = async { tokio::join!(customers, workers, deploys, operator) } => {}
             () = too_late => {}
         }
-    }
-
-    async fn feature_level(&self) -> u32 {
-        let replicas = self.target.client.status().await.into_iter();
-        let statuses = replicas.filter_map(|one| one.status.ok());
-        statuses
-            .map(|one| one.feature_level)
-            .max()
-            .unwrap_or_default()
     }
 
     /// Records all sagas with their present states.
@@ -170,7 +145,7 @@ impl<'a> Sagas<'a> {
     }
 
     fn orders(&self) -> MutexGuard<'_, BTreeMap<String, Order>> {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.orders.lock()
     }
 
     fn order<T>(&self, name: &str, change: impl FnOnce(&mut Order) -> T) -> T {

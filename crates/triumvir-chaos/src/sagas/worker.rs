@@ -52,6 +52,10 @@ impl Sagas<'_> {
             _ = order.first_attempt.get_or_insert(attempt.txn())
         });
         if !attempt.undo && attempt.input["refused"] == attempt.step {
+            if attempt.step == "charge" && attempt.number() == 1 && rng.random() {
+                self.call_provider(attempt);
+                return Err("the answer is lost on purpose, and the retry is refused".into());
+            }
             return Err(StepError::Refused("the input says so".to_owned()));
         }
         if attempt.step == "charge" {
@@ -96,10 +100,11 @@ impl Sagas<'_> {
         }
     }
 
-    /// The payment provider acts once for each key.
+    /// The payment provider acts once for each key, and refunds only what it has charged.
     fn call_provider(&self, attempt: &StepAttempt) {
         self.order(&attempt.saga, |order| match attempt.undo {
             false => order.saga.charges.insert(attempt.key.clone()),
+            true if attempt.given_up && order.saga.charges.is_empty() => false,
             true => order.saga.refunds.insert(attempt.key.clone()),
         });
     }

@@ -1,9 +1,10 @@
 //! The run's data in a key-value participant.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use triumvir_client::{
     Client, Committed, KvReader, Operation, Part, add, delete, expect, expect_absent, get, put,
 };
@@ -38,7 +39,7 @@ impl KeyValues {
 
     fn reader(&self) -> Result<Arc<KvReader>, Failure> {
         let now = self.address.get();
-        let mut last = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.reader.lock();
         if let Some((address, reader)) = &*last
             && *address == now
         {

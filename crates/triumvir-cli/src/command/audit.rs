@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 use triumvir_client::{Client, Failure as ClientFailure};
-use triumvir_wire::{released, v1};
+use triumvir_wire::v1;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -75,7 +75,9 @@ impl Listing {
     /// Cuts the actions on sagas after the kind: keys and reasons may be the data of customers.
     pub(super) fn without_saga_keys(mut self) -> Self {
         for entry in &mut self.entries {
-            if let Some(head) = released::before_saga_key(&entry.action) {
+            if let Some((head, _)) = entry.action.split_once('/')
+                && head.contains(" saga ")
+            {
                 entry.action = format!("{head}/…");
             }
         }

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use triumvir_client::{Client, Code, ReplicaStatus};
 use triumvir_terminal::sagas;
-use triumvir_wire::versions::SAGA_LEVEL;
 
 use super::cluster_report::{Answer, ClusterReport};
 use crate::exit::Exit;
@@ -86,8 +85,8 @@ pub(super) async fn report(globals: &Globals) -> Result<ClusterReport, Failure> 
         answers.extend(ask(&client).await);
     }
     let mut report = ClusterReport::new(&answers);
-    if report.works() && report.feature_level >= Some(SAGA_LEVEL) {
-        report.add_sagas(&answers, sagas::counts(&client).await);
+    if report.works() {
+        report.add_sagas(sagas::counts(&client).await);
     }
     Ok(report)
 }

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 use triumvir_client::StatusResponse;
+use triumvir_wire::batch_ids::says_batch;
 use triumvir_wire::ids;
-use triumvir_wire::released::says_batch;
 use triumvir_wire::v1::Loss;
 
 use crate::view;

@@ -15,7 +15,6 @@ pub(super) fn text(finding: &Finding, output: &Output) -> String {
         Tone::Odd
     };
     let severity = output.paint().tone(tone, severity(finding));
-    // A replica of an earlier version tells no age.
     let age = match finding.age_millis {
         0..1_000 => String::new(),
         age => format!(", for {}", view::millis(age)),

@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 use triumvir_client::{Failure, StatusResponse};
-use triumvir_findings::{Facts, is_refusal};
+use triumvir_findings::is_refusal;
 use triumvir_terminal::{concerns, last_hour};
 use triumvir_wire::copies::CopiesView;
 use triumvir_wire::v1::{Finding, Minute, SagaKind};
@@ -133,7 +133,7 @@ impl ClusterReport {
         replicas.sort_by_key(|view| (view.replica.is_none(), view.replica));
         replicas.dedup_by_key(|view| (view.replica, view.address.clone()));
         let minutes = last_hour::minutes(&statuses);
-        let findings = findings(answers, &Facts::default());
+        let findings = findings(answers);
         let is_known = leader.is_some() && reachable * 2 > count
             || findings.iter().any(|one| one.kind == "no-leader");
         let mut failures = answers.iter().filter_map(|one| one.status.as_ref().err());
@@ -171,21 +171,11 @@ impl ClusterReport {
         }
     }
 
-    /// Adds the numbers of sagas, and their limit. A replica of an earlier version has no findings about them.
-    pub(super) fn add_sagas(
-        &mut self,
-        answers: &[Answer],
-        counts: Result<(Vec<SagaKind>, u64), Failure>,
-    ) {
+    /// Adds the number of stuck sagas.
+    pub(super) fn add_sagas(&mut self, counts: Result<Vec<SagaKind>, Failure>) {
         match counts {
-            Ok((sagas, sagas_max)) => {
+            Ok(sagas) => {
                 self.concerns.stuck_sagas = Some(sagas.iter().map(|kind| kind.stuck).sum());
-                let facts = Facts {
-                    sagas,
-                    sagas_max,
-                    ..Facts::default()
-                };
-                self.findings = findings(answers, &facts);
             }
             Err(failure) => self
                 .findings
@@ -289,11 +279,11 @@ impl ClusterReport {
     }
 }
 
-fn findings(answers: &[Answer], facts: &Facts) -> Vec<Finding> {
+fn findings(answers: &[Answer]) -> Vec<Finding> {
     let answers = answers
         .iter()
         .map(|one| (&*one.address, one.status.as_ref()));
-    triumvir_findings::combine(&answers.collect::<Vec<_>>(), facts)
+    triumvir_findings::combine(&answers.collect::<Vec<_>>())
 }
 
 /// The problems that the replicas report, each once.

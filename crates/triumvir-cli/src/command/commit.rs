@@ -214,13 +214,15 @@ fn plan(args: Args) -> Result<Plan, Failure> {
 }
 
 fn read(path: &Path) -> Result<Document, Failure> {
-    let mut text = String::new();
-    let read = if path == Path::new("-") {
-        std::io::stdin().lock().read_to_string(&mut text).map(drop)
-    } else {
-        std::fs::read_to_string(path).map(|content| text = content)
+    let mut bytes = Vec::new();
+    let read = match path == Path::new("-") {
+        true => std::io::stdin()
+            .read_to_end(&mut bytes)
+            .and_then(|_| triumvir_wire::text::decode(&bytes)),
+        false => triumvir_wire::text::read_text(path),
     };
-    read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
+    let text =
+        read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
     Document::parse(&text)
         .map_err(|error| Failure::usage(format!("{} is not valid: {error}", path.display())))
 }

@@ -113,13 +113,13 @@ pub(crate) async fn drain(
 async fn record(name: &str, drained: bool, globals: &Globals) -> anyhow::Result<bool> {
     let client = super::client(globals)?;
     match client.drain_participant(name, drained).await {
-        Ok(recorded) => Ok(recorded),
+        Ok(()) => Ok(true),
         Err(failure)
             if failure.code == Code::UnknownParticipant || failure.applied == Applied::Unknown =>
         {
             Err(Failure::from(failure).into())
         }
-        // Perhaps the replicas have an older version. The participant reports the action to one of them, or refuses.
+        // The replicas may have no leader. The participant reports the action to one of them, or refuses.
         Err(_) => Ok(false),
     }
 }

@@ -374,11 +374,6 @@ pub(super) fn timed<T>(message: T, globals: &Globals) -> tonic::Request<T> {
 }
 
 fn refused(status: tonic::Status) -> Failure {
-    if status.code() == tonic::Code::Unimplemented {
-        return Failure::usage(
-            "this participant has an old version, which cannot list its transactions: update it",
-        );
-    }
     at_participant(triumvir_client::Failure::from_status(&status))
 }
 

@@ -45,7 +45,10 @@ pub(super) fn explain<P: Process>(error: figment::Error) -> Failure {
             Failure::usage(format!("{place}`{path}` cannot be a URL"))
                 .next("write the URL of a database as url = \"…\" below [database.NAME]")
         }
-        Kind::UnknownField(name, fields) => {
+        Kind::UnknownField(name, _) if ["port", "tls"].contains(&&**name) && (path.starts_with("database.") || path.starts_with("adapters.")) => {
+Failure::usage(format!("{place}`{path}` is no setting: a hosted database uses the port and the certificate of its replica"))
+.next("delete this key. The replica's keys are `listen` and `tls`") }
+Kind::UnknownField(name, fields) => {
             let section = path.rsplit_once('.').map_or("", |(section, _)| section);
             let known = P::keys().map(|key| key.path).filter(|known| {
                 let part = known.rsplit_once('.').map_or("", |(section, _)| section);

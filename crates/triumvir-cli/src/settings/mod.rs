@@ -17,7 +17,7 @@ pub(crate) use dump::is_secret;
 pub(crate) use flags::Settings;
 pub(crate) use key::{Key, Kind, Process};
 pub(crate) use layers::{Effective, Layers};
-pub(crate) use triumvir_adapter::text::read_text;
+pub(crate) use triumvir_wire::text::read_text;
 pub(crate) use unknown_variables::refuse_unknown_variables;
 
 #[cfg(test)]

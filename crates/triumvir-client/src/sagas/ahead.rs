@@ -1,8 +1,9 @@
 //! An attempt that goes through several local steps, and reports once. docs/internals/local-steps.md has the rules.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 use triumvir_wire::{Code, Failure, ids, v1};
 
@@ -47,7 +48,7 @@ impl Run {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

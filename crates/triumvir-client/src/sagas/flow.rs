@@ -1,24 +1,22 @@
 //! What a step says about the rest of its saga, and how it takes long. docs/use/saga-paths.md explains both.
 
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::v1::saga_then::Wake;
-use triumvir_wire::versions::{FIELDS_LEVEL, FLOW_LEVEL, PLAN_LEVEL};
 use triumvir_wire::{Code, Failure, ids, v1};
 
 use super::{StepAttempt, StepError, Stub, millis};
-
-const TOO_OLD: &str =
-    "branches, timers, children, later attempts and heartbeats need feature level 9";
+use crate::Part;
 
 /// What the clones of an attempt share.
 #[derive(Debug)]
 pub(super) struct Flow {
+    pub(super) parts: Vec<(String, Part)>,
     pub(super) then: v1::SagaThen,
     /// The result in the marker of a local step. It replaces that of the function.
     pub(super) marked: Option<String>,
@@ -41,6 +39,7 @@ pub(super) struct Flow {
 impl Flow {
     pub(super) fn new(timeout: Duration) -> Mutex<Self> {
         Mutex::new(Self {
+            parts: Vec::new(),
             then: v1::SagaThen::default(),
             marked: None,
             traceback: String::new(),
@@ -57,7 +56,7 @@ impl Flow {
 
 impl StepAttempt {
     pub(super) fn flow(&self) -> MutexGuard<'_, Flow> {
-        self.flow.lock().unwrap_or_else(PoisonError::into_inner)
+        self.flow.lock()
     }
 
     /// If this attempt commits, the step with this name is next.
@@ -94,9 +93,6 @@ impl StepAttempt {
     /// Return this error, or [abort](StepAttempt::abort) with it, to get another attempt after `time`. That is no failure.
     #[must_use]
     pub fn later(&self, time: Duration, progress: Option<Value>) -> StepError {
-        if self.level < FLOW_LEVEL {
-            return TOO_OLD.into();
-        }
         self.flow().later = Some(v1::SagaLater {
             after_millis: millis(time),
             progress: progress.map(|value| value.to_string()),
@@ -111,9 +107,6 @@ impl StepAttempt {
     ///
     /// The attempt was taken back, or its saga is to be undone. Return this error.
     pub async fn heartbeat(&self, progress: Option<Value>) -> Result<(), StepError> {
-        if self.level < FLOW_LEVEL {
-            return Err(TOO_OLD.into());
-        }
         let (now, pause) = (Instant::now(), Duration::from_secs(1).min(self.timeout / 4));
         let request = {
             let mut flow = self.flow();
@@ -151,11 +144,7 @@ impl StepAttempt {
         flow.beaten = Some(Instant::now());
         flow.beats += 1;
         v1::HeartbeatRequest {
-            number: if self.level < FIELDS_LEVEL {
-                0
-            } else {
-                flow.beats
-            },
+            number: flow.beats,
             kind: self.saga.split('/').next().unwrap_or_default().into(),
             txn: ids::txn_bytes(self.txn()),
             progress: flow.unstored.clone(),
@@ -176,7 +165,7 @@ impl StepAttempt {
         };
         let mut flow = self.flow();
         // A heartbeat with a higher number may have stored another progress meanwhile.
-        if flow.unstored == progress && (number == 0 || number == flow.beats) {
+        if flow.unstored == progress && number == flow.beats {
             flow.unstored = None;
         }
         let answer = answer.map_err(|error| error.last)?;
@@ -192,10 +181,8 @@ impl StepAttempt {
 
     /// If this attempt fails, operators see `text` beside its error.
     pub fn set_traceback(&self, text: impl Display) {
-        if self.level >= PLAN_LEVEL {
-            let kept = triumvir_wire::sagas::traceback(&text.to_string());
-            self.flow().traceback = kept.as_deref().unwrap_or_default().to_owned();
-        }
+        let kept = triumvir_wire::sagas::traceback(&text.to_string());
+        self.flow().traceback = kept.as_deref().unwrap_or_default().to_owned();
     }
 
     /// A call that was told to stop may have had its effect, so it is compensated even if it refuses.
@@ -220,7 +207,6 @@ impl StepAttempt {
     pub fn chosen(&self) -> Result<Option<v1::SagaThen>, Failure> {
         let then = Some(self.flow().then.clone()).filter(|then| *then != v1::SagaThen::default());
         match then {
-            Some(_) if self.level < FLOW_LEVEL => Err(Failure::new(Code::Malformed, TOO_OLD)),
             Some(_) if self.undo => Err(Failure::new(
                 Code::Malformed,
                 "a compensation cannot choose what follows",

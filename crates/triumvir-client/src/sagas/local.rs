@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use triumvir_protocol::sagas::DATA_MAX;
 use triumvir_wire::v1::saga_step::Kind;
-use triumvir_wire::versions::FIELDS_LEVEL;
 use triumvir_wire::{Code, Failure, v1};
 
 use super::{StepAttempt, Stub};
@@ -18,12 +17,9 @@ impl StepAttempt {
         self.local.as_ref()
     }
 
-    /// The SQL for markers. Released clusters do not hand it out, and get the copy in this program.
+    /// The SQL for markers.
     #[doc(hidden)]
     pub async fn markers(&self) -> Result<v1::MarkersResponse, Failure> {
-        if self.level < FIELDS_LEVEL {
-            return Ok(triumvir_wire::sagas::markers());
-        }
         let send = |mut stub: Stub, request| async move { stub.markers(request).await };
         let sagas = self.client.sagas();
         let answer = sagas.call(v1::MarkersRequest {}, Duration::ZERO, Code::NoAnswer, send);

@@ -86,7 +86,7 @@ impl Sagas<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Sagas::schedule`]. [`Code::UnsupportedVersion`] for an option below feature level 12.
+    /// As [`Sagas::schedule`].
     pub async fn schedule_with(
         self,
         name: &str,
@@ -104,10 +104,6 @@ impl Sagas<'_> {
             catch_up_millis: options.catch_up.map(millis),
             ..SagaSchedule::default()
         };
-        if options != ScheduleOptions::default() {
-            self.require_level("a schedule's overlap or catch-up")
-                .await?;
-        }
         let send = |mut stub: Stub, request| async move { stub.schedule(request).await };
         Ok(self.change(request, send).await?.schedules)
     }
@@ -116,7 +112,7 @@ impl Sagas<'_> {
     ///
     /// # Errors
     ///
-    /// There is no such schedule, or the cluster is below feature level 12.
+    /// There is no such schedule, or the cluster did not answer.
     pub async fn pause_schedule(self, name: &str) -> Result<Vec<SagaSchedule>, Failure> {
         self.set_paused(name, true).await
     }
@@ -131,7 +127,6 @@ impl Sagas<'_> {
     }
 
     async fn set_paused(self, name: &str, paused: bool) -> Result<Vec<SagaSchedule>, Failure> {
-        self.require_level("pausing a schedule").await?;
         let request = v1::PauseScheduleRequest {
             name: name.into(),
             paused,

@@ -78,31 +78,8 @@ impl Sagas<'_> {
         self,
         SagaSignal(mut request): SagaSignal,
     ) -> Result<SagaDescription, ApiError> {
-        if request.start.is_some() || !request.txn.is_empty() {
-            request.traceparent = self.trace_parent.into();
-            return self
-                .change_with_reason(request, |mut stub, request| async move {
-                    stub.send(request).await
-                })
-                .await;
-        }
-        // Clusters below feature level 9 know only this call.
-        let v1::SendSignalRequest {
-            name,
-            signal,
-            value,
-            id,
-            ..
-        } = request;
-        let request = v1::SignalSagaRequest {
-            name,
-            signal,
-            value,
-            id,
-        };
-        self.change_with_reason(request, |mut stub, request| async move {
-            stub.signal(request).await
-        })
-        .await
+        request.traceparent = self.trace_parent.into();
+        let send = |mut stub: super::Stub, request| async move { stub.send(request).await };
+        self.change_with_reason(request, send).await
     }
 }

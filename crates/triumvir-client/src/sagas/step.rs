@@ -2,29 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::ops::Deref;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use triumvir_wire::sagas::WAIT_MAX;
 use triumvir_wire::v1::saga_release::Why;
 use triumvir_wire::v1::saga_step::Kind;
-use triumvir_wire::versions::{FIELDS_LEVEL, FLOW_LEVEL};
-use triumvir_wire::{Applied, Code, Failure, Reason, ids, released, v1};
+use triumvir_wire::{Applied, Code, Failure, Reason, ids, v1};
 
 use super::ahead::Run;
 use super::flow::Flow;
 use super::{SagaPlan, Sagas, Stub, millis, random_id};
 use crate::call::CallError;
 use crate::stub::unreadable;
-use crate::{Attempt, Client, CommitError, Committed, OutcomeReport, TxnId, commit};
+use crate::{Client, CommitError, Committed, OutcomeReport, Part, TxnId, commit};
 
-/// One attempt at a saga's step. It is also an [`Attempt`], which collects the parts. A call has none.
+/// One attempt at a saga's step. It collects the parts of its transaction. A call has none.
 #[derive(Clone, Debug)]
 pub struct StepAttempt {
     pub(super) client: Client,
-    attempt: Attempt,
+    txn: TxnId,
+    number: u32,
     pub(super) flow: Arc<Mutex<Flow>>,
     /// The saga's name.
     pub saga: String,
@@ -46,8 +46,8 @@ pub struct StepAttempt {
     pub given_up: bool,
     /// How often the saga has come to this step, from 1.
     pub visit: u32,
-    /// The cluster's time when the attempt began. `None` below feature level 9.
-    pub now: Option<SystemTime>,
+    /// The cluster's time when the attempt began.
+    pub now: SystemTime,
     /// What an earlier attempt at this visit has left.
     pub progress: Option<Value>,
     /// The saga that has started this one as its child.
@@ -56,8 +56,6 @@ pub struct StepAttempt {
     pub trace_parent: Option<String>,
     /// Zero if the cluster has granted none.
     pub(super) lease: Duration,
-    /// The cluster's feature level, which says what this worker may send.
-    pub(super) level: u32,
     pub(super) local: Option<v1::LocalAttempt>,
     pub(super) run: Option<Arc<Run>>,
     /// The saga's other data has at least so many bytes.
@@ -148,7 +146,6 @@ impl Sagas<'_> {
         wire: v1::SagaAttempt,
     ) -> Result<StepAttempt, Failure> {
         let txn = ids::txn("txn", &wire.txn).map_err(|error| unreadable(&error))?;
-        let level = released::feature_level(&wire);
         let is_call = |step: &v1::SagaStep| step.name == wire.step && step.kind() == Kind::Call;
         let acts_alone = wire.local.is_some() || plan.wire.steps.iter().any(is_call);
         let used_bytes = super::local::used_bytes(&plan.wire, &wire);
@@ -162,15 +159,11 @@ impl Sagas<'_> {
             .map(|one| Ok((one.name, json(&one.value)?)));
         Ok(StepAttempt {
             client: self.client.clone(),
-            attempt: Attempt::new(
-                txn,
-                wire.failures.saturating_add(1),
-                Arc::new(self.client.still_down().await),
-            ),
+            txn,
+            number: wire.failures.saturating_add(1),
             flow: Flow::new(Duration::from_millis(wire.timeout_millis)).into(),
-            visit: wire.visit.max(1),
-            now: (level >= FLOW_LEVEL)
-                .then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wire.now_millis)),
+            visit: wire.visit,
+            now: SystemTime::UNIX_EPOCH + Duration::from_millis(wire.now_millis),
             progress: wire.progress.as_deref().map(json).transpose()?,
             parent: wire.parent,
             trace_parent: Some(wire.traceparent).filter(|text| !text.is_empty()),
@@ -184,7 +177,6 @@ impl Sagas<'_> {
             step_key: wire.undo.then_some(wire.step_key),
             given_up: wire.given_up,
             lease: Duration::from_millis(wire.lease_millis),
-            level,
             local: wire.local,
             run: None,
             used_bytes,
@@ -207,15 +199,34 @@ impl SagaPlan {
     }
 }
 
-impl Deref for StepAttempt {
-    type Target = Attempt;
-
-    fn deref(&self) -> &Attempt {
-        &self.attempt
-    }
-}
-
 impl StepAttempt {
+    /// The id of the transaction. Each attempt has a new one.
+    #[must_use]
+    pub fn txn(&self) -> TxnId {
+        self.txn
+    }
+
+    /// The number of the attempt, from 1.
+    #[must_use]
+    pub fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Adds work at a participant, such as key-value operations or SQL.
+    pub fn at(&self, participant: &str, part: impl Into<Part>) {
+        self.flow()
+            .parts
+            .push((participant.to_owned(), part.into()));
+    }
+
+    fn participants(&self) -> Vec<String> {
+        self.flow()
+            .parts
+            .iter()
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
     /// Commits the parts, and moves the saga. `result` is JSON.
     ///
     /// # Errors
@@ -252,16 +263,7 @@ impl StepAttempt {
                 let _ = self.fail_for_result(why).await;
                 return committed;
             }
-            Err(CommitError::Refused(failure)) => {
-                if failure.code == Code::ParticipantAway {
-                    self.client
-                        .replicas()
-                        .suspects
-                        .lock()
-                        .extend(self.participants());
-                }
-                (&failure.detail).into()
-            }
+            Err(CommitError::Refused(failure)) => (&failure.detail).into(),
             _ => return committed,
         };
         // If this fails, the cluster takes the attempt back after its timeout.
@@ -280,10 +282,7 @@ impl StepAttempt {
         claim: Option<v1::ClaimRequest>,
         sequel: &mut Sequel,
     ) -> Result<Committed, CommitError> {
-        if let Some(down) = self.blocked() {
-            return Err(down.into());
-        }
-        let (txn, parts) = (self.txn(), self.parts());
+        let (txn, parts) = (self.txn(), self.flow().parts.clone());
         let mut request = v1::CommitRequest::default();
         if !parts.is_empty() {
             let add = |all: crate::Transaction, (participant, part)| all.at(participant, part);
@@ -346,20 +345,14 @@ impl StepAttempt {
     ///
     /// As [`StepAttempt::abort`].
     pub async fn fail_for_good(&self, why: impl Display) -> Result<OutcomeReport, Failure> {
-        let why = why.to_string();
-        match self.release(Why::Fatal(why.clone())).await {
-            // The replica is of an earlier version.
-            Err(failure) if failure.code == Code::Malformed => self.release(Why::Stuck(why)).await,
-            answer => answer,
-        }
+        self.release(Why::Fatal(why.to_string())).await
     }
 
     /// Like [`StepAttempt::fail_for_good`], after the function has returned a result that cannot be stored.
     #[doc(hidden)]
     pub async fn fail_for_result(&self, why: &str) -> Result<OutcomeReport, Failure> {
         match self.acts_alone {
-            true if self.level >= FIELDS_LEVEL => self.release(Why::TookEffect(why.into())).await,
-            true => self.fail_for_good(released::took_effect(why)).await,
+            true => self.release(Why::TookEffect(why.into())).await,
             false => self.fail_for_good(why).await,
         }
     }

@@ -7,7 +7,7 @@ use super::{Card, Todo, Tone, capital};
 use crate::look::{Cause, Look, Waiting};
 use crate::words::{age, count, list};
 
-/// Work that needs an operator, by participant. An adapter of an earlier version reports no finding about it.
+/// Work that needs an operator, by participant.
 pub(super) fn for_a_person(look: &Look) -> Vec<Card> {
     let mut places: BTreeMap<&String, Vec<(&Waiting, &String)>> = BTreeMap::new();
     for one in &look.waiting {

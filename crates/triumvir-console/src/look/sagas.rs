@@ -8,25 +8,19 @@ use super::Look;
 #[derive(Debug, Default)]
 pub(crate) struct SagaCounts {
     pub(crate) kinds: Vec<SagaKind>,
-    pub(crate) open_max: u64,
     /// Why the numbers are missing.
     pub(crate) unknown: Option<Failure>,
 }
 
 impl SagaCounts {
     pub(crate) async fn ask(client: &Client, look: &Look) -> Self {
-        let counts = match (look.commits, look.knows_sagas) {
-            (false, _) => Err(Code::NoLeader.into()),
-            (true, false) => return Self::default(),
-            (true, true) => triumvir_terminal::sagas::counts(client).await,
+        let counts = match look.commits {
+            true => triumvir_terminal::sagas::counts(client).await,
+            false => Err(Code::NoLeader.into()),
         };
         let unknown = counts.as_ref().err().cloned();
-        let (kinds, open_max) = counts.unwrap_or_default();
-        Self {
-            kinds,
-            open_max,
-            unknown,
-        }
+        let kinds = counts.unwrap_or_default();
+        Self { kinds, unknown }
     }
 
     pub(crate) fn sum(&self, of: fn(&SagaKind) -> u64) -> u64 {

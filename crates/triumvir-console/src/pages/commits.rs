@@ -35,12 +35,7 @@ struct Row {
 
 pub(super) async fn page(source: &Source, look: &Look, frame: Frame) -> askama::Result<String> {
     let (card, commits) = match source.client().list_committed(LISTED).await {
-        Ok(Some(listed)) => (card(look, &listed.transactions), listed.transactions),
-        Ok(None) => {
-            let card = Card::new(Tone::None, "This cluster cannot list its commits");
-            let rest = "Upgrade its replicas. The search by id works already.";
-            (card.says("", rest), Vec::new())
-        }
+        Ok(listed) => (card(look, &listed.transactions), listed.transactions),
         Err(failure) => (super::unanswered(&failure), Vec::new()),
     };
     Page {

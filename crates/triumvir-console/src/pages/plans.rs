@@ -7,7 +7,6 @@ use triumvir_wire::sagas::{PlanView, ScheduleView};
 
 use super::Frame;
 use crate::cards::{Card, Tone};
-use crate::look::Look;
 use crate::source::Source;
 use crate::words::{count, moment};
 
@@ -25,24 +24,19 @@ struct Schedules {
     frame: Frame,
     card: Card,
     schedules: Vec<ScheduleView>,
-    may_pause: bool,
 }
 
-pub(super) async fn plans(source: &Source, look: &Look, frame: Frame) -> askama::Result<String> {
+pub(super) async fn plans(source: &Source, frame: Frame) -> askama::Result<String> {
     let card = |all: &[PlanView]| {
         let heading = count(all.len(), "plan is declared", "plans are declared");
         Card::new(Tone::None, heading).says("", "Each worker declares the steps that its code has.")
     };
-    let (card, plans) = ask(look, source.client().sagas().plans("", false), card).await;
+    let (card, plans) = ask(source.client().sagas().plans("", false), card).await;
     let frame = frame.titled(&card.heading);
     Plans { frame, card, plans }.render()
 }
 
-pub(super) async fn schedules(
-    source: &Source,
-    look: &Look,
-    frame: Frame,
-) -> askama::Result<String> {
+pub(super) async fn schedules(source: &Source, frame: Frame) -> askama::Result<String> {
     let card = |all: &[ScheduleView]| {
         let card = match all.iter().filter(|one| one.paused).count() {
             0 => Card::new(
@@ -59,26 +53,21 @@ pub(super) async fn schedules(
             "Applications set schedules, and so does `triumvir saga schedule`.",
         )
     };
-    let (card, schedules) = ask(look, source.client().sagas().schedules(""), card).await;
+    let (card, schedules) = ask(source.client().sagas().schedules(""), card).await;
     let frame = frame.titled(&card.heading);
     Schedules {
         frame,
         card,
         schedules,
-        may_pause: look.finds_sagas,
     }
     .render()
 }
 
 /// The rows with their card, or a card that says why there are none.
 async fn ask<W, V: From<W>>(
-    look: &Look,
     question: impl Future<Output = Result<Vec<W>, Failure>>,
     card: impl Fn(&[V]) -> Card,
 ) -> (Card, Vec<V>) {
-    if look.commits && !look.knows_sagas {
-        return (super::sagas::none(look), Vec::new());
-    }
     match question.await {
         Ok(rows) => {
             let rows: Vec<_> = rows.into_iter().map(V::from).collect();

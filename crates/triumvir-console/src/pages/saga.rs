@@ -20,7 +20,6 @@ struct Page {
     frame: Frame,
     card: Card,
     saga: Option<SagaView>,
-    may_erase: bool,
 }
 
 pub(super) async fn page(
@@ -34,13 +33,7 @@ pub(super) async fn page(
         Err(card) => (*card, None),
     };
     let frame = frame.titled(&card.heading);
-    Page {
-        frame,
-        card,
-        saga,
-        may_erase: look.finds_sagas,
-    }
-    .render()
+    Page { frame, card, saga }.render()
 }
 
 pub(crate) fn card(saga: &SagaView) -> Card {
@@ -53,9 +46,6 @@ pub(crate) async fn describe(
     look: &Look,
     name: &str,
 ) -> Result<SagaView, Box<Card>> {
-    if look.commits && !look.knows_sagas {
-        return Err(super::sagas::none(look).into());
-    }
     match client.sagas().describe(name).await {
         Ok(saga) => Ok(saga.into()),
         Err(failure) if matches!(failure.code, Code::UnknownSaga | Code::Malformed) => {

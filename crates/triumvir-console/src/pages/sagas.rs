@@ -42,7 +42,6 @@ pub(crate) struct Filter {
 struct Page<'a> {
     frame: Frame,
     card: Card,
-    look: &'a Look,
     kinds: &'a [SagaKind],
     filter: &'a Filter,
     /// `None` if there is nothing to ask for, or no answer.
@@ -65,8 +64,8 @@ pub(super) async fn page(
     let kinds = &look.sagas.kinds;
     let (card, groups) = match &look.sagas.unknown {
         Some(failure) => (super::unanswered(failure), None),
-        None if kinds.is_empty() => (none(look), None),
-        None => match filter.groups(source, look.finds_sagas).await {
+        None if kinds.is_empty() => (none(), None),
+        None => match filter.groups(source).await {
             Ok(groups) => (card(look), Some(groups)),
             Err(failure) => (super::unanswered(&failure), None),
         },
@@ -78,7 +77,6 @@ pub(super) async fn page(
     Page {
         frame,
         card,
-        look,
         kinds,
         filter,
         groups,
@@ -86,12 +84,9 @@ pub(super) async fn page(
     .render()
 }
 
-pub(super) fn none(look: &Look) -> Card {
-    let rest = match look.knows_sagas {
-        true => "Applications start them, or `triumvir saga start`.",
-        false => "Its feature level is too low for them: upgrade all replicas.",
-    };
-    Card::new(Tone::None, "The cluster has no sagas").says("", rest)
+fn none() -> Card {
+    Card::new(Tone::None, "The cluster has no sagas")
+        .says("", "Applications start them, or `triumvir saga start`.")
 }
 
 /// The path of the search for the beginning of a key, or of a name with its kind.
@@ -102,7 +97,7 @@ pub(super) fn beginning_with(text: &str) -> String {
 
 /// Adds that search to the card for a `text` that names nothing.
 pub(super) fn offer_search(card: Card, look: &Look, text: &str) -> Card {
-    if !look.finds_sagas || look.sagas.kinds.is_empty() {
+    if look.sagas.kinds.is_empty() {
         return card;
     }
     card.asks(Todo {
@@ -126,7 +121,7 @@ fn card(look: &Look) -> Card {
 
 impl Filter {
     /// Each saga is only in the first group that lists it. Without `newest`, they are in the order of their names.
-    async fn groups(&self, source: &Source, newest: bool) -> Result<Vec<Group>, Failure> {
+    async fn groups(&self, source: &Source) -> Result<Vec<Group>, Failure> {
         let (shown, limit) = match SHOWN.iter().position(|(show, _)| *show == self.show) {
             Some(at) => (&SHOWN[at..=at], ROWS),
             None if !self.prefix.trim().is_empty() => (&SHOWN[4..], ROWS),
@@ -145,13 +140,13 @@ impl Filter {
                 after: self.after.clone(),
                 after_millis: self.after_millis,
                 prefix: self.prefix.trim().to_owned(),
-                newest,
+                newest: true,
             };
             let listed = source.patient_client().sagas().search(request).await?;
             let more = listed.sagas.last().filter(|_| listed.more).map(|last| {
                 let [kind, step, prefix, after] =
                     [&self.kind, &self.step, &self.prefix, &last.name].map(|text| segment(text));
-                let at = if newest { last.started_millis } else { 0 };
+                let at = last.started_millis;
 format!("show={show}&kind={kind}&step={step}&prefix={prefix}&after={after}&after_millis={at}")
             });
             let mut sagas: Vec<_> = listed.sagas.into_iter().map(SagaView::from).collect();

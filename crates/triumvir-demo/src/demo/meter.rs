@@ -1,10 +1,10 @@
 //! The measurements of all clients during the replay: counts, latencies, and the time of every
 //! answer.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::ledger::ClientOutcome;
@@ -174,9 +174,7 @@ impl Meter {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A panic cannot leave an incomplete change, so the state is valid even if the lock is
-        // poisoned.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

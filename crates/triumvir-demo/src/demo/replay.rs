@@ -1,11 +1,11 @@
 //! Replays the orders with many clients at the same time.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use triumvir_client::{Applied, Client, SagaDescription, TxnId};
 
 use super::ledger::{ClientOutcome, Ledger};
@@ -83,13 +83,11 @@ pub(super) async fn replay(
             anyhow::Ok(())
         })
         .await?;
-    Ok(replayed
-        .into_inner()
-        .unwrap_or_else(PoisonError::into_inner))
+    Ok(replayed.into_inner())
 }
 
 fn note(replayed: &Mutex<Replayed>, row: u32, ended: Ended) -> ClientOutcome {
-    let mut replayed = replayed.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut replayed = replayed.lock();
     let outcome = match ended {
         Ended::Committed => ClientOutcome::Committed,
         Ended::Refused(_) => ClientOutcome::Refused,

@@ -6,8 +6,8 @@ use super::Properties;
 const LITERAL: [&str; 2] = ["sasl.username", "sasl.password"];
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Properties, String> {
-    let text = decode(bytes).replace("\r\n", "\n");
-    let mut lines = (1..).zip(text.split(['\n', '\r']).map(str::trim_start));
+    let text = triumvir_wire::text::decode(bytes).map_err(|error| error.to_string())?;
+    let mut lines = (1..).zip(text.lines().map(str::trim_start));
     let mut all = Properties::new();
     while let Some((number, line)) = lines.next() {
         if line.is_empty() || line.starts_with(['#', '!']) {
@@ -37,20 +37,6 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Properties, String> {
         all.insert(name.to_owned(), value.trim().to_owned());
     }
     Ok(all)
-}
-
-/// UTF-16 with a byte order mark, UTF-8, or else Java's ISO 8859-1.
-fn decode(bytes: &[u8]) -> String {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.as_chunks().0.iter().map(|pair| unit(*pair));
-        String::from_utf16_lossy(&units.collect::<Vec<_>>())
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec())
-            .unwrap_or_else(|_| rest.iter().copied().map(char::from).collect()),
-    }
 }
 
 fn unescape(text: &str) -> Option<String> {

@@ -28,14 +28,15 @@ fn settings(file: impl AsRef<[u8]>) -> Result<Settings, String> {
 fn a_file_means_the_same_however_it_is_saved() {
     let wide = CONFLUENT.encode_utf16().flat_map(u16::to_le_bytes);
     let latin = CONFLUENT.replace("\\u00e4", "ä");
-    let files: [Vec<u8>; 8] = [
+    let in_latin: Vec<_> = latin.chars().map(|sign| sign as u8).collect();
+    assert!(settings(in_latin).is_err_and(|why| why.contains("UTF-8")));
+    let files: [Vec<u8>; 7] = [
         CONFLUENT.into(),
         format!("\u{feff}{}", CONFLUENT.replace('\n', "\r\n")).into(),
         CONFLUENT.replace('\n', " \t\r  ").into(),
         CONFLUENT.replace("protocol=", "protocol : ").into(),
         CONFLUENT.replace("mechanism=", "mechanisms ").into(),
         [0xff, 0xfe].into_iter().chain(wide).collect(),
-        latin.chars().map(|sign| sign as u8).collect(),
         latin.into(),
     ];
     for file in files {

@@ -146,7 +146,7 @@ impl Server {
         let Some(file) = &self.password_file else {
             return Ok(None);
         };
-        let text = std::fs::read_to_string(file);
+        let text = triumvir_wire::text::read_text(file);
         let text = text.map_err(|error| format!("password-file={}: {error}", file.display()))?;
         Ok(Some(password_in(&text).to_owned()))
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::SystemTime;
 
-use redb::{TableDefinition, TableError};
+use redb::{ReadableTable as _, TableDefinition, TableError};
 use triumvir_participant::{Database, Registered, StorageError, TxnId, Write, WriteBatch};
 
 use crate::adapter::MariadbAdapter;

@@ -17,7 +17,7 @@ use triumvir_adapter::database::Missed;
 use triumvir_adapter::needs::Lack;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
-use triumvir_wire::released::Symptom;
+use triumvir_wire::symptom::Symptom;
 
 use self::link::Link;
 pub(crate) use self::locks::TermLocks;

@@ -4,7 +4,6 @@ mod earlier;
 pub(crate) mod waiters;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use triumvir_adapter::database::{self, Database, Frame, Round, Server as _, Step, Verdict};
@@ -13,7 +12,7 @@ use triumvir_participant::{JournalledBranch, Registered, TxnId};
 use triumvir_protocol::{Decision, Voters};
 use triumvir_wire::v1::WaitingSession;
 
-use crate::adapter::{Known, Listed, MariadbAdapter};
+use crate::adapter::{Listed, MariadbAdapter};
 use crate::connect::connection::{Connection, DatabaseError};
 use crate::connect::name_lock::{Facts, MAY_NOT_RECOVER, NameLock, Session};
 use crate::directory::restored;
@@ -105,7 +104,7 @@ impl Database for MariadbAdapter {
         self.inherit(found).await?;
         let prepared = found.values().map(|orphan| orphan.found.txn).collect();
         earlier::note(&self.database, &registered.writes, prepared).await?;
-        let mut known = *lock(&self.known);
+        let mut known = *self.known.lock();
         if !self.has_journal() && known.compared != Some(session.number) {
             let mut prepared: Vec<_> = found.values().map(|orphan| orphan.found.txn).collect();
             if session.facts.has_failed_over {
@@ -127,7 +126,7 @@ impl Database for MariadbAdapter {
                 Err(error) => tracing::warn!(%error, "cannot remove old markers; trying again"),
             }
         }
-        *lock(&self.known) = known;
+        *self.known.lock() = known;
         Ok(())
     }
 
@@ -203,10 +202,6 @@ impl Database for MariadbAdapter {
     fn voters(&self, orphan: &Orphan) -> Option<Voters> {
         orphan.found.voters
     }
-}
-
-fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
-    known.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Decides what to do with an orphan:
@@ -293,7 +288,7 @@ fn unless_restored(
     txn: TxnId,
     commit: Verdict,
 ) -> Verdict {
-    if lock(&adapter.known).compared != Some(round.session.number) {
+    if adapter.known.lock().compared != Some(round.session.number) {
         return Verdict::Wait("the check whether the server was restored");
     }
     match restored::has_brought_back(&adapter.database, txn) {

@@ -4,9 +4,10 @@
 //! transaction at once. In MariaDB, another connection can do so only after the first one is closed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use triumvir_adapter::Statements;
 use triumvir_adapter::database::{Pool, Server as _};
 use triumvir_participant::{Refusal, TxnId};
@@ -70,7 +71,9 @@ impl Runners {
         let lent = self.pool.take(session.number, open).await;
         let mut lent = lent.map_err(refuse)?;
         let (connection, xid) = (&mut lent.connection, xids.sql(txn));
-        lock(&self.running).insert(txn, (session.number, connection.id()));
+        self.running
+            .lock()
+            .insert(txn, (session.number, connection.id()));
         match connection.execute(&format!("XA START {xid}")).await {
             Err(error) if error.is(&statements::DUPLICATE_XID) => return Err(NotRun::LeftOver),
             started => started.map_err(refuse)?,
@@ -84,14 +87,14 @@ impl Runners {
             connection: lent.connection,
             since: Instant::now(),
         };
-        lock(&self.prepared).insert(txn, owner);
+        self.prepared.lock().insert(txn, owner);
         Ok(results)
     }
 
     /// Called when the vote of `txn` is known.
     pub(crate) fn voted(&self, txn: TxnId) {
-        lock(&self.running).remove(&txn);
-        let mut prepared = lock(&self.prepared);
+        self.running.lock().remove(&txn);
+        let mut prepared = self.prepared.lock();
         if prepared.len() > self.connections {
             prepared.remove(&txn);
         }
@@ -99,13 +102,13 @@ impl Runners {
 
     /// The connection that runs statements of `txn` now. One of an earlier session may have been to another server.
     pub(crate) fn connection_of(&self, txn: TxnId, session: &Session) -> Option<u32> {
-        let (number, id) = *lock(&self.running).get(&txn)?;
+        let (number, id) = *self.running.lock().get(&txn)?;
         (number == session.number).then_some(id)
     }
 
     /// Takes the connection that has prepared `txn`, if it is still open.
     pub(crate) fn take_owner(&self, txn: TxnId, session: &Session) -> Option<Connection> {
-        let owner = lock(&self.prepared).remove(&txn)?;
+        let owner = self.prepared.lock().remove(&txn)?;
         (owner.session.number == session.number).then_some(owner.connection)
     }
 
@@ -118,10 +121,8 @@ impl Runners {
 
     /// Closes connections that have waited too long for a decision.
     pub(crate) fn close_waiting(&self) {
-        lock(&self.prepared).retain(|_, owner| owner.since.elapsed() < WAIT_MAX);
+        self.prepared
+            .lock()
+            .retain(|_, owner| owner.since.elapsed() < WAIT_MAX);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,11 @@
 //! The calls to the adapter of the webhooks, which has the URLs and the secrets.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::mpsc;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
@@ -14,7 +15,6 @@ use triumvir_wire::v1::deliveries_client::DeliveriesClient;
 use triumvir_wire::v1::{self, DeliverRequest, DeliverResponse, DeliveryResult};
 use triumvir_wire::{Failure, ids};
 
-use crate::shared::lock;
 use crate::table::{Answer, Row};
 
 /// How long the adapter may take, beside the time for its receiver.
@@ -37,23 +37,18 @@ async fn read(mut responses: Streaming<DeliverResponse>, awaited: Awaited) {
         match responses.message().await {
             Ok(Some(response)) => {
                 let waiter =
-                    (lock(&awaited).as_mut().ok()).and_then(|all| all.remove(&response.tag));
+                    (awaited.lock().as_mut().ok()).and_then(|all| all.remove(&response.tag));
                 let _ = waiter.map(|waiter| waiter.send(response));
             }
             Ok(None) => break "it has closed the connection".to_owned(),
             Err(status) => break Failure::from_status(&status).detail,
         }
     };
-    *lock(&awaited) = Err(why);
+    *awaited.lock() = Err(why);
 }
 
 impl Link {
-    /// `None` if the adapter is of an earlier release, which only takes batches.
-    pub(crate) async fn open(
-        credentials: &Credentials,
-        name: &str,
-        address: &str,
-    ) -> Answer<Option<Self>> {
+    pub(crate) async fn open(credentials: &Credentials, name: &str, address: &str) -> Answer<Self> {
         let expected = Expected::named(Role::Participant, name);
         let target = credentials.target(address, expected, Timeouts::default());
         let mut client = DeliveriesClient::new(target.map_err(|error| error.to_string())?.link());
@@ -65,8 +60,6 @@ impl Link {
         let silent = |_| format!("the adapter {name} does not answer");
         let (terms, responses) = match opened.await.map_err(silent)? {
             Ok(opened) => opened,
-            // A replica whose copy is a standby answers with another code.
-            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
             Err(status) => {
                 let why = Failure::from_status(&status).detail;
                 return Err(format!("the adapter {name} sends nothing: {why}"));
@@ -74,25 +67,25 @@ impl Link {
         };
         let awaited = Arc::new(Mutex::new(Ok(HashMap::new())));
         tokio::spawn(read(responses.into_inner(), awaited.clone()));
-        Ok(Some(Self {
+        Ok(Self {
             address: address.to_owned(),
             terms,
             requests,
             awaited,
             next_tag: 0,
-        }))
+        })
     }
 
     /// Goes on with the `next` link. No response is awaited from this one if that leads elsewhere.
     pub(crate) fn replace(&mut self, next: Self) {
         if next.address != self.address {
-            *lock(&self.awaited) = Err("another copy has taken over".to_owned());
+            *self.awaited.lock() = Err("another copy has taken over".to_owned());
         }
         *self = next;
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        lock(&self.awaited).is_err()
+        self.awaited.lock().is_err()
     }
 
     pub(super) fn in_flight_max(&self) -> usize {
@@ -112,7 +105,7 @@ impl Link {
         json: Result<&str, &str>,
     ) -> impl Future<Output = Answer<DeliverResponse>> + use<> {
         let (waiter, response) = oneshot::channel();
-        match (json, &mut *lock(&self.awaited)) {
+        match (json, &mut *self.awaited.lock()) {
             (Ok(json), Ok(awaited)) => {
                 self.next_tag += 1;
                 awaited.insert(self.next_tag, waiter);
@@ -140,7 +133,7 @@ impl Link {
             let why = match timeout(time, response).await {
                 Ok(Ok(it)) if it.result() == DeliveryResult::Unsent && !it.why.is_empty() => it.why,
                 Ok(Ok(response)) => return Ok(response),
-                Ok(Err(_)) => lock(&awaited).as_ref().err().cloned().unwrap_or_default(),
+                Ok(Err(_)) => awaited.lock().as_ref().err().cloned().unwrap_or_default(),
                 Err(_) => "it does not answer".to_owned(),
             };
             Err(format!("the adapter sends nothing: {why}"))

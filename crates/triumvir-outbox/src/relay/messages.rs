@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use triumvir_client::{AbortCause, Code, CommitError, NoReason, payload};
+use triumvir_wire::batch_ids;
 use triumvir_wire::document::publish::{Blame, MESSAGES_MAX, Record, Value};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;
-use triumvir_wire::released;
 
 use super::{Relay, ids};
 use crate::part::{self, Message};
@@ -94,35 +94,27 @@ impl<T: Table> Relay<T> {
         }
         self.held.mark(&self.shared.table, self.at.name()).await?;
         let (mut part, count) = merge(&admitted);
-        let says_batch =
-            !self.has_released_adapter && part.len() + BATCH.len() <= PAYLOAD_BYTES_MAX;
-        if says_batch {
-            part.insert_str(1, BATCH);
-        }
         let batch = &admitted[..count];
         if batch.is_empty() {
             return Ok(true);
         }
-        if says_batch && self.names_rows {
+        // A row that fills a part alone leaves no room for these fields.
+        if part.len() + BATCH.len() <= PAYLOAD_BYTES_MAX {
+            part.insert_str(1, BATCH);
             name_rows(&mut part, &self.shared.name, batch);
         }
         let transaction = self.shared.client.transaction();
         let transaction = transaction.at(self.at.name(), payload(part));
         let rows = batch.iter().map(row_of);
-        let txn = released::mark_batch(self.shared.client.draw_txn());
+        let txn = batch_ids::mark_batch(self.shared.client.draw_txn());
         match self.commit(txn, transaction, rows).await {
             Ok(()) => Ok(count == admitted.len()),
-            Err(error) => self.blame(batch, says_batch, &error).await.map(|()| false),
+            Err(error) => self.blame(batch, &error).await.map(|()| false),
         }
     }
 
     /// Marks the row that has caused `error`, or halves the next batch until that row is alone. Fails if it was no row.
-    async fn blame(
-        &mut self,
-        batch: &[Admitted<'_>],
-        says_batch: bool,
-        error: &CommitError,
-    ) -> Answer<()> {
+    async fn blame(&mut self, batch: &[Admitted<'_>], error: &CommitError) -> Answer<()> {
         let (code, detail) = match error {
             CommitError::Aborted {
                 cause:
@@ -148,18 +140,10 @@ impl<T: Table> Relay<T> {
             }
             error => return Err(error.to_string()),
         };
-        let blame = match serde_json::from_str(detail) {
-            Ok(blame) => blame,
-            Err(_) if code.is_empty() => Blame {
-                message: None,
-                why: detail.to_owned(),
-            },
-            Err(_) if says_batch => {
-                (self.has_released_adapter, self.has_keys) = (true, None);
-                return Ok(());
-            }
-            Err(_) => released::blame(detail),
-        };
+        let blame = serde_json::from_str(detail).unwrap_or_else(|_| Blame {
+            message: None,
+            why: detail.to_owned(),
+        });
         let culprit = match batch {
             [(row, messages)] if messages.len() == 1 => {
                 Some((*row, &messages[0], blame.to_string()))

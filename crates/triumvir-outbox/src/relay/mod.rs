@@ -10,10 +10,11 @@ mod sagas;
 mod times;
 mod webhooks;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use tokio::time::{Instant, sleep};
 use triumvir_client::{Code, CommitError, Transaction, TxnId, Wait, payload};
 use triumvir_participant::Writes;
@@ -28,7 +29,7 @@ use crate::Destination;
 use crate::batches::Batch;
 use crate::courier::Courier;
 use crate::resource::PART;
-use crate::shared::{Progress, Shared, lock, reach};
+use crate::shared::{Progress, Shared, reach};
 use crate::table::{Answer, Row, Table};
 
 /// The pause after a batch, and what each of its rows adds. Under load, few large batches leave the database to the
@@ -49,12 +50,6 @@ struct Relay<T> {
     floor: Floor,
     held: Held,
     refusals: Refusals,
-    /// The broker's adapter has refused the field `batch`, as those up to ebf3a2f2 do.
-    has_released_adapter: bool,
-    /// The incarnation of that adapter. A later one may have been upgraded.
-    incarnation: u64,
-    /// Whether the ids of messages may follow from their rows.
-    names_rows: bool,
     /// How many rows the next batch may have.
     limit: usize,
     /// Whether the destination carries keys. `None` until the cluster has been asked.
@@ -64,8 +59,6 @@ struct Relay<T> {
     last_row: Instant,
     /// Set if the destination sends webhooks.
     courier: Option<Courier>,
-    /// When to ask again whether the cluster and the destination have been upgraded.
-    ask_again: Option<Instant>,
     /// When the courier reads the table next, and when to look for rows whose time has come.
     next_read: Instant,
     next_wake: Instant,
@@ -82,15 +75,11 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         floor: Floor::default(),
         held: Held::default(),
         refusals: Refusals::default(),
-        has_released_adapter: false,
-        incarnation: 0,
-        names_rows: false,
         limit: MESSAGES_MAX,
         has_keys: None,
         applied: None,
         last_row: Instant::now(),
         courier: None,
-        ask_again: None,
         next_read: Instant::now(),
         next_wake: Instant::now(),
         raise: (Instant::now(), false),
@@ -112,11 +101,11 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
         drop(turn);
         match round {
             Ok(pause) => {
-                let had_trouble = lock(progress).trouble.take().is_some();
+                let had_trouble = progress.lock().trouble.take().is_some();
                 if had_trouble {
                     tracing::info!(%at, "the outbox goes on");
                 }
-                (lock(progress).floor, retry) = (relay.floor.value(), RETRY_MIN);
+                (progress.lock().floor, retry) = (relay.floor.value(), RETRY_MIN);
                 let is_drained = shared.is_drained.load(Ordering::Relaxed);
                 match relay
                     .courier
@@ -128,7 +117,7 @@ pub(crate) async fn run<T: Table>(shared: Arc<Shared<T>>, at: Destination, write
                 }
             }
             Err(cause) => {
-                if lock(progress).fail(&cause) {
+                if progress.lock().fail(&cause) {
                     tracing::warn!(%at, cause, "the outbox cannot deliver now; retrying");
                 }
                 relay.has_keys = None;
@@ -169,7 +158,7 @@ impl<T: Table> Relay<T> {
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        lock(&self.shared.progress[&self.at])
+        self.shared.progress[&self.at].lock()
     }
 
     /// The pause after a read that has found so many rows, and has left none.

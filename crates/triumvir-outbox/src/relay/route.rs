@@ -1,10 +1,5 @@
 //! Asks the cluster what a destination is, and so chooses between batches and a courier.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
-use triumvir_wire::versions::{DELIVERY_LEVEL, PLAN_LEVEL};
-
 use super::Relay;
 use crate::courier::{Courier, Link};
 use crate::table::{Answer, Range, State, Table};
@@ -14,8 +9,6 @@ const NO_BROKERS: [&str; 4] = ["postgres", "mariadb", "kv", "service"];
 /// The kinds of brokers whose messages have no keys.
 const WITHOUT_KEYS: [&str; 2] = ["nats", "rabbitmq"];
 const WEBHOOK: &str = "webhook";
-/// How often a cluster that is being upgraded is asked whether that has ended.
-const ASK_EVERY: Duration = Duration::from_secs(10);
 
 impl<T: Table> Relay<T> {
     /// Whether it is known how rows get to the destination. That is needed before the waiting rows are touched. Fails if
@@ -26,10 +19,7 @@ impl<T: Table> Relay<T> {
         let has_moved = holder
             .zip(link)
             .is_some_and(|(at, link)| at != link.address);
-        if has_moved
-            || link.is_some_and(Link::has_ended)
-            || self.ask_again.take_if(|at| *at <= Instant::now()).is_some()
-        {
+        if has_moved || link.is_some_and(Link::has_ended) {
             self.has_keys = None;
         }
         if self.has_keys.is_some() || self.at.saga().is_some() {
@@ -47,14 +37,10 @@ impl<T: Table> Relay<T> {
         Ok(false)
     }
 
-    /// Checks that the cluster and the destination can take rows. Returns whether the destination carries keys.
+    /// Checks that the destination can take rows. Returns whether the destination carries keys.
     pub(super) async fn ask_cluster(&mut self) -> Answer<bool> {
         let status = self.shared.client.newest_status().await;
         let status = status.map_err(|failure| failure.to_string())?;
-        // The copy in a replica of an earlier release could not finish a batch.
-        if status.feature_level < PLAN_LEVEL {
-            return Err("not all replicas have a version that knows outboxes".to_owned());
-        }
         let (at, mut all) = (self.at.name(), status.participants.iter());
         let own = match all.find(|one| one.name == at && !one.removed && !one.replaced) {
             _ if self.at.saga().is_some() => return Ok(*self.has_keys.insert(true)),
@@ -66,21 +52,10 @@ impl<T: Table> Relay<T> {
             return Err(format!("{at} is of the kind {kind}, and takes no messages"));
         }
         self.progress().has_receivers = kind == WEBHOOK;
-        let link = match kind == WEBHOOK && status.feature_level >= DELIVERY_LEVEL {
-            true => Link::open(&self.shared.config.credentials, at, &own.address).await?,
+        let link = match kind == WEBHOOK {
+            true => Some(Link::open(&self.shared.config.credentials, at, &own.address).await?),
             false => None,
         };
-        // Batches know nothing of notes, so operators must not split rows meanwhile.
-        self.progress().has_receivers = link.is_some();
-        self.has_released_adapter &= self.incarnation == own.incarnation;
-        self.incarnation = own.incarnation;
-        // The adapter in a replica of an earlier release would repeat a message under another id.
-        self.names_rows = status.feature_level >= DELIVERY_LEVEL;
-        let is_upgraded = match kind == WEBHOOK {
-            true => link.is_some(),
-            false => self.names_rows && !self.has_released_adapter,
-        };
-        self.ask_again = (!is_upgraded).then(|| Instant::now() + ASK_EVERY);
         match (link, &mut self.courier) {
             (Some(link), Some(courier)) => courier.link.replace(link),
             (link, courier) if link.is_some() || courier.is_some() => {

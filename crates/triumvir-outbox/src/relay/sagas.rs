@@ -94,7 +94,7 @@ impl<T: Table> Relay<T> {
 
     async fn start(&mut self, kind: &str, calls: &[(&Row, SagaCall)]) -> Answer<()> {
         let client = self.shared.client.clone();
-        let txn = triumvir_wire::released::mark_batch(client.draw_txn());
+        let txn = triumvir_wire::batch_ids::mark_batch(client.draw_txn());
         let mut starting = Vec::new();
         for (_, call) in calls {
             starting.push(client.sagas().start_in(txn, &call.saga, &call.value));

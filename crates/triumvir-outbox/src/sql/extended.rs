@@ -4,7 +4,6 @@ use triumvir_adapter::database::{Dialect, Queries};
 
 use super::words::Words;
 use super::{SqlTable, number};
-use crate::shared::lock;
 use crate::table::{Answer, Created, IDS_MAX, State, Table as _};
 
 /// Is 1 if the table has the column `not_before`, which is then null. Otherwise that name means the outer value. It reads
@@ -17,12 +16,12 @@ impl<Q: Queries> SqlTable<Q> {
     pub(super) async fn probe(&self) -> Answer<bool> {
         let row = self.query(&format!("select {PROBE}")).await?.pop();
         let is_extended = number::<u8>(&row.unwrap_or_default(), 0)? == 1;
-        Ok(*lock(&self.is_extended).insert(is_extended))
+        Ok(*self.is_extended.lock().insert(is_extended))
     }
 
     /// Whether it was extended at the last read of a row.
     pub(super) async fn form(&self) -> Answer<bool> {
-        let known = *lock(&self.is_extended);
+        let known = *self.is_extended.lock();
         match known {
             Some(is_extended) => Ok(is_extended),
             None => self.probe().await,
@@ -35,7 +34,7 @@ impl<Q: Queries> SqlTable<Q> {
             return Ok(Vec::new());
         }
         let rows = self.query(queries).await;
-        let rows = rows.inspect_err(|_| *lock(&self.is_extended) = None)?;
+        let rows = rows.inspect_err(|_| *self.is_extended.lock() = None)?;
         rows.iter().map(|row| number(row, 0)).collect()
     }
 
@@ -78,7 +77,7 @@ impl<Q: Queries> SqlTable<Q> {
         let keep = format!("update {by_id} set state = 'sent', sent_at = {clock}");
         let kept = self.remove(&keep, at, states, ids, when).await;
         if kept.is_err() {
-            *lock(&self.is_extended) = None;
+            *self.is_extended.lock() = None;
         }
         if kept.is_err() && matches!(Q::DIALECT, Dialect::Postgres) {
             // After the sequence has begun again, an older row may have the same primary key.

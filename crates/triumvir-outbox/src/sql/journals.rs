@@ -1,14 +1,12 @@
 //! The queries about the journals that are in the same database as the table.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use triumvir_adapter::database::{Dialect, Queries};
 use triumvir_adapter::outbox::CLAIMS;
 use triumvir_participant::tables::Header;
 
 use super::words::POSTGRES_JOURNALS;
 use super::{SqlTable, text};
-use crate::shared::lock;
 use crate::table::Answer;
 
 const REPLACED: &str =
@@ -84,7 +82,7 @@ impl<Q: Queries> SqlTable<Q> {
             Self::text(name),
             Self::state_rows(Header::ID_ROW.0, Header::ID_ROW.1),
         );
-        let last = lock(known).take();
+        let last = known.lock().take();
         let tables = match last {
             Some(table) => vec![table],
             None => self.journals().await?,
@@ -93,7 +91,7 @@ impl<Q: Queries> SqlTable<Q> {
             let query =
                 format!("select 1 from {table} where name = {name} and {row} and value = {value}");
             if !self.query(&query).await?.is_empty() {
-                *lock(known) = Some(table);
+                *known.lock() = Some(table);
                 return Ok(());
             }
         }

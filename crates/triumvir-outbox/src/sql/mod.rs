@@ -11,9 +11,9 @@ mod words;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::str::FromStr;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use triumvir_adapter::database::{Dialect, Queries, TextRow};
 use triumvir_adapter::needs::{self, Lack};
 use triumvir_wire::limits::PAYLOAD_BYTES_MAX;

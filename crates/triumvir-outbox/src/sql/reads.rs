@@ -8,7 +8,6 @@ use super::extended::PROBE;
 use super::words::Words;
 use super::{OTHERS_MAX, SqlTable, number, text};
 use crate::notes::BEGIN;
-use crate::shared::lock;
 use crate::table::{Answer, Filter, Group, IDS_MAX, Range, Row};
 
 /// Larger parts are read by a second query, which knows how many of them fit.
@@ -100,9 +99,9 @@ impl<Q: Queries> SqlTable<Q> {
                 "select {probe}, id, {created}, {size}, {inline}, error, {now}, {times} from {source} order by id limit {limit}"
             );
             let rows = self.query(&query).await;
-            let rows = rows.inspect_err(|_| *lock(&self.is_extended) = None)?;
+            let rows = rows.inspect_err(|_| *self.is_extended.lock() = None)?;
             match rows.first().map(|row| number::<u8>(row, 0)).transpose()? {
-                Some(1) if !is_extended => *lock(&self.is_extended) = Some(true),
+                Some(1) if !is_extended => *self.is_extended.lock() = Some(true),
                 _ => return Ok(rows),
             }
         }

@@ -25,8 +25,6 @@ const STARTING: &str = "its adapter is starting";
 pub(crate) struct OfferState {
     /// `None` if the resource has no [`Carrier`].
     pub(crate) offer: watch::Sender<Option<v1::CarriedOffer>>,
-    /// See `CoordinatorFrame.may_carry`.
-    pub(crate) may_carry: watch::Sender<bool>,
     /// From when on no commit lacks its row. `None` while the lock may be held.
     quiet: watch::Sender<Option<Instant>>,
 }
@@ -35,7 +33,6 @@ impl OfferState {
     pub(crate) fn new(has_carrier: bool) -> Self {
         Self {
             offer: watch::Sender::new(has_carrier.then(|| refusal(STARTING))),
-            may_carry: watch::Sender::new(false),
             quiet: watch::Sender::new(Some(Instant::now())),
         }
     }
@@ -95,7 +92,6 @@ impl Offers {
 
     pub(super) async fn keep(&self) {
         let mut drained = self.context.drained.subscribe();
-        let mut may_carry = self.context.carried.may_carry.subscribe();
         let mut cluster = self.cluster.subscribe();
         loop {
             let mut lock = self.lock.lock().await;
@@ -108,7 +104,6 @@ impl Offers {
             tokio::select! {
                 biased;
                 _ = drained.changed() => {}
-                _ = may_carry.changed() => {}
                 _ = cluster.changed() => {}
                 () = sleep(RENEW_EVERY) => {}
             }
@@ -120,11 +115,6 @@ impl Offers {
         let bound = (*self.cluster.borrow()).ok_or(STARTING)?;
         if *context.drained.borrow() {
             return Err("it is drained".to_owned());
-        }
-        if !self.were_made() && !*state.may_carry.borrow() {
-            return Err(
-                "its copies have only just started, or one is of an earlier version".to_owned(),
-            );
         }
         let lock = *lock.get_or_insert_with(|| rand::random_range(1..i64::MAX));
         self.carrier.offer(lock).await?;

@@ -52,7 +52,7 @@ pub(crate) enum JournalEntry {
     },
     /// The holder shows that it has the database's lock. It raises the journal's number. Only tables keep it.
     Proof,
-    /// Applications may carry their votes from now on, so earlier versions must refuse the journal. Only tables keep it.
+    /// Applications may carry their votes from now on, so the journal gets format 2. Only tables keep it.
     CarriedVotes,
     /// The database may have lost commits of which the journal has no trace, for this reason. Only tables keep it.
     Damage(&'static str),

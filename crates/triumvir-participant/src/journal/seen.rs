@@ -1,8 +1,7 @@
 //! How far this participant has seen the log of its cluster. It shows that to every replica, so that a cluster that is
 //! new or has gone back cannot contradict what it has done.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_protocol::LogMark;
 
 /// The latest mark. Sessions advance it, and the driver stores it with its next records.
@@ -44,6 +43,6 @@ impl Seen {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -239,7 +239,6 @@ fn refused(refusal: &triumvir_kv::Refusal) -> Refusal {
 #[cfg(test)]
 mod tests {
     use std::collections::HashMap;
-    use std::io;
     use std::sync::Mutex;
     use std::thread::{self, ThreadId};
 
@@ -262,27 +261,27 @@ mod tests {
     }
 
     impl redb::StorageBackend for WatchedFile {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, redb::BackendError> {
             Ok(self.content.lock().unwrap().len() as u64)
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), redb::BackendError> {
             let mut readers = self.readers.lock().unwrap();
             readers.entry(offset).or_insert(thread::current().id());
             out.copy_from_slice(&self.content.lock().unwrap()[offset as usize..][..out.len()]);
             Ok(())
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), redb::BackendError> {
             self.content.lock().unwrap().resize(len as usize, 0);
             Ok(())
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), redb::BackendError> {
             Ok(())
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), redb::BackendError> {
             self.content.lock().unwrap()[offset as usize..][..data.len()].copy_from_slice(data);
             Ok(())
         }

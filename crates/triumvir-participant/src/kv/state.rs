@@ -2,8 +2,9 @@
 //! steps only, never across an `await`.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use triumvir_kv::{
     Age, Changes, Engine, Event, Key, LockMode, LockView, Operation, Operations, Prepared,
@@ -73,7 +74,7 @@ impl KvStore {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Brings the values that `operations` read into memory, so that [`Self::prepare`] does not

@@ -3,9 +3,9 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use metrics::Gauge;
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_kv::{Changes, Key, Operation, Operations, Storage, Value};
 use triumvir_storage::{Database, ReadTransaction, StorageError, WeakDatabase};
 
@@ -157,11 +157,11 @@ impl Store {
     }
 
     fn overlay(&self) -> MutexGuard<'_, BTreeMap<Key, Pending>> {
-        self.overlay.lock().unwrap_or_else(PoisonError::into_inner)
+        self.overlay.lock()
     }
 
     fn recent(&self) -> MutexGuard<'_, RecentKeys> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }
 

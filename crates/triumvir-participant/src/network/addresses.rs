@@ -5,8 +5,8 @@
 //! `peer_addresses` take precedence.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use triumvir_protocol::ParticipantId;
 use triumvir_wire::v1;
 
@@ -41,7 +41,7 @@ impl PeerAddresses {
     /// A replica that lags behind may report the address of an earlier start; such an entry is
     /// ignored.
     pub(crate) fn refresh(&self, directory: v1::Directory) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let mut news = Vec::new();
         for peer in directory.entries {
             let id = ParticipantId(peer.participant);
@@ -61,13 +61,13 @@ impl PeerAddresses {
 
     /// All participants that this one has ever known.
     pub(crate) fn all(&self) -> Vec<v1::DirectoryEntry> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         known.values().cloned().collect()
     }
 
     /// The addresses at which `peer` may answer: the registered one, and then those of its other copies.
     pub(crate) fn addresses(&self, peer: ParticipantId) -> Vec<String> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let Some(peer) = known.get(&peer) else {
             return Vec::new();
         };
@@ -78,7 +78,7 @@ impl PeerAddresses {
 
     /// The name of `peer` for logs; its id if the name is unknown.
     pub(crate) fn name(&self, peer: ParticipantId) -> String {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let known = known.get(&peer);
         known.map_or_else(|| peer.to_string(), |known| known.name.clone())
     }

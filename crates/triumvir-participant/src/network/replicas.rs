@@ -3,8 +3,8 @@
 //! directory that is started with the settings of another cluster does not find its way back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use triumvir_protocol::ReplicaId;
 use triumvir_wire::v1;
@@ -157,7 +157,7 @@ impl Replicas {
     }
 
     fn lock(&self) -> MutexGuard<'_, KnownReplicas> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

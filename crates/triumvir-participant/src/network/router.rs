@@ -4,8 +4,9 @@
 //! the message is dropped and the protocol repeats it.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use triumvir_protocol::{ParticipantId, ReplicaId, Target};
@@ -134,7 +135,7 @@ impl Router {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ReplicaId, SessionLink>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 }
 

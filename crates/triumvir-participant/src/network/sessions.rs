@@ -134,11 +134,6 @@ enum End {
     Hello,
     #[error("{0}")]
     NotJoined(#[from] NotJoined),
-    #[error(
-        "the replica does not know the id of this participant's cluster. If it has gone back to an earlier state, \
-         use `triumvir backup restore`"
-    )]
-    WentBack,
     #[error("the replica was removed or has another address")]
     Removed,
     #[error("the participant closed the session")]
@@ -200,13 +195,11 @@ async fn run(
     *was_up = true;
     context.replicas.record(address, replica);
     tracing::info!(address, %replica, "session up");
-    // A restore begins a new log.
-    let seen = seen.filter(|seen| seen.restored == since);
     let from = (replica, since, address);
     let end = tokio::select! {
         () = ended.cancelled() => End::Dropped,
         () = removed.cancelled() => End::Removed,
-        end = receive(context, from, seen, first, &mut incoming, &answers) => end,
+        end = receive(context, from, first, &mut incoming, &answers) => end,
     };
     match context.router.close(replica, &ended) {
         Remaining::Replacement if !end.is_final() => return End::Replaced,
@@ -316,7 +309,6 @@ fn check_inquire(context: &Context, address: &str, hello: &v1::CoordinatorHello)
 async fn receive(
     context: &Context,
     from: (ReplicaId, Horizon, &str),
-    mut seen: Option<LogMark>,
     first: v1::CoordinatorFrame,
     incoming: &mut Streaming<v1::CoordinatorFrame>,
     answers: &mpsc::Sender<v1::ParticipantFrame>,
@@ -328,19 +320,11 @@ async fn receive(
     loop {
         match frame.mark.as_ref().map(LogMark::try_from) {
             // A replica sends a mark only when its log has what the hello has shown.
-            Some(Ok(mark)) => {
-                context.seen.advance(mark);
-                seen = None;
-            }
+            Some(Ok(mark)) => context.seen.advance(mark),
             Some(Err(error)) => return End::Refused(error.into()),
-            // An earlier version ignores what the hello has shown. Its first frame has a directory.
-            None if seen.is_some() && frame.directory.is_some() => return End::WentBack,
             None => {}
         }
         store::answer(context, &frame.unclaimed, answers);
-        if frame.may_carry {
-            store::update(&context.carried.may_carry, true);
-        }
         if frame.prove != 0 {
             store::prove(context, frame.prove, answers);
         }

@@ -296,7 +296,7 @@ fn service_settings(name: &str) -> Result<Vec<(String, String)>, String> {
     let files = own
         .into_iter()
         .chain(below("PGSYSCONFDIR", "pg_service.conf"));
-    let mut texts = files.filter_map(|file| std::fs::read_to_string(file).ok());
+    let mut texts = files.filter_map(|file| triumvir_wire::text::read_text(file).ok());
     let found = texts.find_map(|text| section(&text, name));
     found.ok_or_else(|| {
         format!("the service {name:?} is not in ~/.pg_service.conf or PGSERVICEFILE")

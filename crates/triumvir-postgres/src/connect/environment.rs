@@ -74,7 +74,7 @@ pub(crate) fn stored(config: &Config, file: Option<&str>) -> Option<String> {
         .to_string();
     let user = config.get_user().unwrap_or_default();
     let database = config.get_dbname().unwrap_or(user);
-    let text = std::fs::read_to_string(path).ok()?;
+    let text = triumvir_wire::text::read_text(path).ok()?;
     hosts
         .iter()
         .find_map(|host| find(&text, [host, &port, database, user]))
@@ -83,8 +83,7 @@ pub(crate) fn stored(config: &Config, file: Option<&str>) -> Option<String> {
 /// The password in the first matching line `host:port:database:user:password`. `*` matches
 /// everything.
 fn find(text: &str, wanted: [&str; 4]) -> Option<String> {
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let lines = lines.filter(|line| !line.starts_with('#'));
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.map(fields).find_map(|mut fields| {
         let password = fields.pop()?;
         let fits = |(field, wanted): (&String, &&str)| field == "*" || field == wanted;

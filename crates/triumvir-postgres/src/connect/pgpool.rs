@@ -1,7 +1,8 @@
 //! Recognises Pgpool-II. It passes all settings on, but it takes the end of a session for a failure of the server.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::connect::connection::{Connection, DatabaseError, Found};
@@ -22,7 +23,7 @@ impl Pgpool {
     ) -> Result<Option<String>, DatabaseError> {
         let place = &connection.server.place;
         let address = place.address.map(|address| address.to_canonical());
-        let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || self.0.lock();
         if found.listens == (address, place.port) || *known() == found.route {
             return Ok(None);
         }

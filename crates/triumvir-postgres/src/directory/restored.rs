@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
 
-use redb::{TableDefinition, TableError};
+use redb::{ReadableTable as _, TableDefinition, TableError};
 use triumvir_participant::{StorageError, TxnId, Write, Writes};
 use triumvir_wire::v1::PostgresBranch;
 

@@ -6,7 +6,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use triumvir_adapter::copies::{Found, Obstacle};
 use triumvir_participant::tables::Header;
-use triumvir_wire::released::Symptom;
+use triumvir_wire::symptom::Symptom;
 
 use super::{quoted, tables};
 use crate::connect::cautions::{EXPOSED, NO_FSYNC, READ_ONLY};

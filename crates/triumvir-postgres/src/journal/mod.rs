@@ -14,7 +14,7 @@ use triumvir_adapter::copies::{Found, JournalServer, Lock, PreparedWork, Signs};
 use triumvir_adapter::database::Missed;
 use triumvir_participant::TxnId;
 use triumvir_participant::tables::{BranchRow, Changes, Prune, Stored, Wanted};
-use triumvir_wire::released::Symptom;
+use triumvir_wire::symptom::Symptom;
 
 use crate::connect::cautions::UNTRACKED;
 use crate::connect::connection::{Connection, DatabaseError, application_name};

@@ -6,7 +6,6 @@ pub(crate) mod last_cluster;
 pub(crate) mod waiters;
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
@@ -88,7 +87,7 @@ impl Database for PostgresAdapter {
                 since: since.unwrap_or(0),
                 mark,
             };
-            *self.alone.lock().unwrap_or_else(PoisonError::into_inner) = Some(alone);
+            *self.alone.lock() = Some(alone);
         }
         inherited::run(self, session, &registered.writes, found).await?;
         restored::note(self, session, &registered.writes).await;
@@ -164,7 +163,7 @@ impl Database for PostgresAdapter {
 
 impl PostgresAdapter {
     fn alone(&self) -> Option<Alone> {
-        *self.alone.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.alone.lock()
     }
 
     /// The id of the mark, if it was set in this session.

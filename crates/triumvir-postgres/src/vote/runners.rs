@@ -1,8 +1,9 @@
 //! The connections that run SQL from commit requests.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_adapter::Statement;
 use triumvir_adapter::database::Pool;
 use triumvir_participant::{Refusal, TxnId};
@@ -58,6 +59,6 @@ impl Runners {
     }
 
     fn busy(&self) -> MutexGuard<'_, HashMap<TxnId, Arc<Connection>>> {
-        self.busy.lock().unwrap_or_else(PoisonError::into_inner)
+        self.busy.lock()
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{Decisions, Effect, RecordState};
 use crate::coordinator::record_decides;
-use crate::sagas::{DEPLOY_LEVEL, Declared, Refusal, Saga, SagaName, SagaRecord, Sagas, Tags};
+use crate::sagas::{
+    DEPLOY_LEVEL, Declared, REFUSAL_LEVEL, Refusal, Saga, SagaName, SagaRecord, Sagas, Tags,
+};
 use crate::{AuditEntry, Decision, Horizon, Rules, TxnId};
 
 /// How many sagas one Tick record moves, and how many it forgets.
@@ -36,6 +38,7 @@ impl Decisions {
     pub fn saga_rules(&self) -> Rules {
         let mut rules = self.rules;
         rules.deploys = self.feature_level() >= DEPLOY_LEVEL;
+        rules.doubts_refusals = self.feature_level() >= REFUSAL_LEVEL;
         rules
     }
 

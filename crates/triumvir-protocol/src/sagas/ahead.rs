@@ -11,8 +11,6 @@ use super::{
 };
 use crate::Rules;
 
-/// The feature level since which workers run ahead.
-pub const AHEAD_LEVEL: u32 = 15;
 /// A worker begins no further step when its run is so old, and reports. Safety does not depend on that.
 pub const AHEAD_MILLIS: u64 = 50;
 

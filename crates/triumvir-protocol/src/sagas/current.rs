@@ -33,6 +33,8 @@ pub struct CurrentStep {
     pub progress: Option<Arc<str>>,
     /// The call or local step has done its work, although its commit request was refused.
     pub took_effect: bool,
+    /// An attempt at the call has failed, so it may have done its work whatever a later attempt says.
+    pub may_have_acted: bool,
     /// The local step may have the marker of a worker whose choice the saga must not follow.
     pub has_foreign_marker: bool,
     /// How many steps from this one on a run may have done without a report, or may still do. It is 0 without such a run.

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use super::{Declared, MoveKind, Release, Saga, StepKind, Stuck, released};
 use crate::{Record, Rules, TxnId};
 
+/// The feature level since which a call that refuses after a failed attempt is compensated.
+pub const REFUSAL_LEVEL: u32 = 18;
+
 /// The pause after a first failure, and the longest one, unless a policy says otherwise.
 const PAUSE: u64 = 100;
 const PAUSE_MAX: u64 = 300_000;
@@ -122,7 +125,7 @@ impl Saga {
         self.step.took_effect |= released::means_took_effect(how);
         match how {
             Release::Refused(_)
-                if self.step.took_effect
+                if (self.step.took_effect || self.step.may_have_acted)
                     && self.may_have_called(rules)
                     && self.current().is_some_and(|step| !step.pivot) =>
             {
@@ -154,6 +157,8 @@ impl Saga {
                 self.fail_for_good(released::took_effect(why));
             }
         }
+        self.step.may_have_acted |=
+            rules.doubts_refusals && self.may_have_called(rules) && !rules.refusal_covers_all();
         let next = now.saturating_add(policy.pause(self.step.failures));
         self.step.retry_at = Some(next);
         self.step.failures = self.step.failures.saturating_add(1);

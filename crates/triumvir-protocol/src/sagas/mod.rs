@@ -40,10 +40,11 @@ pub use saga::{Attempt, Binding, Move, MoveKind, Saga, SagaName, SagaState};
 pub use table::{Counts, Kind, Sagas, Tombstone};
 #[doc(hidden)]
 pub use {
-    ahead::{AHEAD_LEVEL, AHEAD_MILLIS, Ahead},
+    ahead::{AHEAD_MILLIS, Ahead},
     cancel::Cancel,
     current::CurrentStep,
     deploys::{DEPLOY_LEVEL, Deployed},
+    failure::REFUSAL_LEVEL,
     family::{CHILDREN_MAX, Child, ChildState, Family, Parent, Wish},
     keys::Heard,
     path::{Goto, PATH_MAX, Path, RUN_MAX, Then, Wake},

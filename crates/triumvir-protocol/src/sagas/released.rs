@@ -1,5 +1,5 @@
-//! The sentences by which the releases up to ebf3a2f2 decide. Only this module reads them, and they must never change: they are
-//! in logs and snapshots, released workers send one, and below [`FIELDS_LEVEL`] such a replica may apply the same log.
+//! The sentences by which old entries of the log are replayed. They must never change: they are in logs and snapshots, and
+//! below [`FIELDS_LEVEL`] they decide what an entry does.
 
 use std::sync::Arc;
 

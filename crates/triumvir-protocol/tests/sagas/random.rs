@@ -128,7 +128,7 @@ impl Dice {
     }
 
     fn runs_ahead(&mut self) -> bool {
-        self.state.feature_level() >= AHEAD_LEVEL && !self.rng.chance(4)
+        self.state.feature_level() >= REFUSAL_LEVEL && !self.rng.chance(4)
     }
 
     fn deploys(&self) -> bool {
@@ -419,7 +419,7 @@ fn run(seed: u64) -> BTreeSet<String> {
             dice.apply(Record::FeatureLevel(if seed < 750 {
                 DEPLOY_LEVEL
             } else {
-                AHEAD_LEVEL
+                REFUSAL_LEVEL
             }));
         }
         dice.step();

@@ -14,7 +14,7 @@ use triumvir_storage::{
     spawn_blocking,
 };
 use triumvir_wire::stored::{StoredError, decode_decisions, decode_records, encode_decisions};
-use triumvir_wire::versions::{RESTORE_LEVEL, feature_level_max};
+use triumvir_wire::versions::feature_level_max;
 use uuid::{NoContext, Timestamp, Uuid};
 
 use crate::backup::file::{self, BackupFileError};
@@ -321,11 +321,8 @@ impl LastState {
         );
         // Participants take what has a higher index for newer, also the index of an epoch.
         let index = until.saturating_mul(1000).max(self.position().index + 1);
-        let level = Record::FeatureLevel(RESTORE_LEVEL);
         let audit = Record::Audit(AuditEntry::new(now, &new.by, &action));
-        for record in [level, audit] {
-            self.decisions.apply(index, record);
-        }
+        self.decisions.apply(index, audit);
         let founder = Founder {
             replica: new.replica,
             member: Member {

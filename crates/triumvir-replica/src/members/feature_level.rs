@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::sleep;
 use triumvir_replication::ReplicatedLog;
 use triumvir_wire::versions::feature_level_max;
 
@@ -15,6 +15,7 @@ use crate::ReplicaError;
 use crate::members::bootstrap;
 use crate::state::handle::Shared;
 use crate::state::input::Input;
+use crate::state::view::View;
 
 /// How often the leader asks the members for their levels, while it supports a higher level than the
 /// cluster uses.
@@ -32,28 +33,20 @@ pub(crate) fn check(level: u32) -> Result<(), ReplicaError> {
 /// While this replica leads: if all members support a higher level than the cluster uses, reports that
 /// level to the owner. Returns when the owner has ended.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut ticks = interval(ASK_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            biased;
-            _ = ticks.tick() => {}
-            () = shared.level_wanted.notified() => {}
-        }
-        let (leads, level) = {
-            let view = shared.view.borrow();
-            (view.leading.is_some(), view.feature_level)
-        };
-        if leads
-            && level < feature_level_max()
-            && let Some(common) = common_level(&shared).await
+    let mut view = shared.view.clone();
+    let is_due = |view: &View| view.leading.is_some() && view.feature_level < feature_level_max();
+    while let Ok(level) = view.wait_for(is_due).await.map(|view| view.feature_level) {
+        if let Some(common) = common_level(&shared).await
             && common > level
+            && shared
+                .inbox
+                .send(Input::FeatureLevel { level: common })
+                .await
+                .is_err()
         {
-            let raise = Input::FeatureLevel { level: common };
-            if shared.inbox.send(raise).await.is_err() {
-                return;
-            }
+            return;
         }
+        sleep(ASK_EVERY).await;
     }
 }
 

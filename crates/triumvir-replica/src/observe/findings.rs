@@ -1,7 +1,7 @@
 //! The replica's status with its findings, and their metric. `triumvir-findings` derives them.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metrics::gauge;
@@ -79,10 +79,7 @@ pub(crate) async fn status(shared: &Shared) -> Option<v1::StatusResponse> {
         let issuers = issuers_down(status.replica, &tokens.troubles());
         status.findings.extend(bearers.chain(issuers));
     }
-    let mut tracker = shared
-        .findings
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut tracker = shared.findings.lock();
     tracker.update(&mut status.findings, shared.started.elapsed());
     Some(status)
 }

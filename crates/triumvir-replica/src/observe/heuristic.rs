@@ -4,10 +4,9 @@
 use std::sync::Arc;
 
 use triumvir_protocol::{Decisions, Loss, ParticipantId, Record, TxnId};
-use triumvir_wire::versions::LOSS_LEVEL;
 use triumvir_wire::{ids, v1};
 
-/// It follows the name of the participant or outside resource. Earlier versions show it.
+/// It follows the name of the participant or outside resource.
 const SUFFIX: &str = " (heuristic outcome)";
 /// For how many names losses are kept. Applications choose the names of outside resources.
 const NAMES_MAX: usize = 1024;
@@ -46,8 +45,7 @@ pub(crate) fn record(
         txns: txns.iter().copied().collect(),
         unlisted: 0,
     };
-    (fits && !txns.is_empty() && decisions.feature_level() >= LOSS_LEVEL)
-        .then_some(Record::Loss { name, loss })
+    (fits && !txns.is_empty()).then_some(Record::Loss { name, loss })
 }
 
 /// Those that wait for an acknowledgement, by name. Those that an earlier version has recorded come without one.

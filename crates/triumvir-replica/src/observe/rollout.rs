@@ -15,8 +15,6 @@ use crate::state::survey::Survey;
 
 /// How much later than the others a copy may recover after an outage or a drain.
 const RECOVERY: Duration = Duration::from_secs(30);
-/// Within this time, each copy that can reach this replica has announced itself.
-const ANNOUNCED: Duration = Duration::from_secs(6);
 
 /// What this replica has yet to show since its start.
 pub(super) struct Rollout {
@@ -26,8 +24,6 @@ pub(super) struct Rollout {
     unproven: BTreeMap<String, Option<Instant>>,
     /// The log entry that it must apply: the last committed one, when it first asked a leader.
     goal: Option<u64>,
-    /// Since when the others reach it.
-    reached: Instant,
 }
 
 /// What this replica knows of Raft.
@@ -45,7 +41,6 @@ impl Rollout {
             own,
             unproven: names.map(|name| (name.clone(), None)).collect(),
             goal: None,
-            reached: Instant::now(),
         }
     }
 
@@ -77,12 +72,7 @@ impl Rollout {
             Some(leader) => {
                 let lag = self.lag(survey.answer(leader), raft.applied);
                 add(Problem::CatchingUp, lag);
-                // Earlier versions call only voters.
-                let votes = raft.voters.contains(&own);
-                add(
-                    Problem::NotReached,
-                    not_reached(survey, &others).filter(|_| votes),
-                );
+                add(Problem::NotReached, not_reached(survey, &others));
                 add(
                     Problem::CopyFails,
                     self.failing(survey, &others, Instant::now()),
@@ -108,16 +98,9 @@ impl Rollout {
         others: &[&IdentifyResponse],
         now: Instant,
     ) -> Option<String> {
-        if not_reached(survey, others).is_some() {
-            self.reached = now;
-        }
-        // Earlier versions tell neither their log nor their copies. Then the copies' own announcements count.
-        let has_earlier = others.iter().any(|other| other.committed == 0);
-        let may_be_unheard = now - self.reached < ANNOUNCED;
         let mut details = Vec::new();
         for (name, excused) in &mut self.unproven {
-            let is_worse = others.iter().any(|other| other.working.contains(name))
-                || has_earlier && (may_be_unheard || survey.working_elsewhere.contains(name));
+            let is_worse = others.iter().any(|other| other.working.contains(name));
             if !is_worse || survey.resting.contains(name) {
                 *excused = Some(now);
             } else if excused.is_none_or(|at| now - at >= RECOVERY) {
@@ -209,7 +192,6 @@ mod tests {
             own: 1,
             unproven: [("orders".to_owned(), None)].into(),
             goal: None,
-            reached: Instant::now(),
         };
         let (survey, works, now) = (Survey::default(), other(2, ""), Instant::now());
         assert!(rollout.failing(&survey, &[&works], now).is_some());
@@ -223,30 +205,6 @@ mod tests {
             rollout
                 .failing(&survey, &[&works], now + RECOVERY)
                 .is_some()
-        );
-    }
-
-    #[test]
-    fn beside_an_earlier_version_the_announcements_count() {
-        let hosted = Hosted {
-            copies: [("orders".to_owned(), String::new())].into(),
-            ..Hosted::default()
-        };
-        let (mut rollout, mut survey) = (Rollout::new(1, &hosted), Survey::default());
-        let (earlier, now) = (IdentifyResponse::default(), rollout.reached);
-        survey.callers.insert(earlier.replica);
-        assert!(rollout.failing(&survey, &[&earlier], now).is_some());
-        survey.working_elsewhere.insert("orders".to_owned());
-        assert!(
-            rollout
-                .failing(&survey, &[&earlier], now + ANNOUNCED)
-                .is_some()
-        );
-        survey.working_elsewhere.clear();
-        assert!(
-            rollout
-                .failing(&survey, &[&earlier], now + ANNOUNCED)
-                .is_none()
         );
     }
 

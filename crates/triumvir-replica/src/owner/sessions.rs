@@ -45,10 +45,6 @@ struct Session {
     identity: Option<String>,
     /// `None` if it cannot take over carried branches.
     offer: Option<v1::CarriedOffer>,
-    /// Whether its journal may get the format for them.
-    may_carry: bool,
-    answers_unclaimed: bool,
-    knows_restores: bool,
     proves: bool,
     /// If it is not 0, the next frame asks the holder to prove its lock.
     prove: u64,
@@ -223,9 +219,6 @@ impl Sessions {
             findings: Vec::new(),
             identity: None,
             offer: None,
-            may_carry: false,
-            answers_unclaimed: hello.answers_unclaimed,
-            knows_restores: hello.knows_restores,
             proves: hello.proves,
             prove: 0,
             frames,
@@ -280,10 +273,9 @@ impl Sessions {
         }
     }
 
-    /// Asks the participant what is prepared for `txn` without a vote. False if it would not answer.
+    /// Asks the participant what is prepared for `txn` without a vote. False if it is not connected.
     pub(super) fn ask_unclaimed(&mut self, participant: ParticipantId, txn: TxnId) -> bool {
-        let session = self.sessions.get_mut(&participant);
-        let Some(session) = session.filter(|session| session.answers_unclaimed) else {
+        let Some(session) = self.sessions.get_mut(&participant) else {
             return false;
         };
         session.unclaimed.push(txn);

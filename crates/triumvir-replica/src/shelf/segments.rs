@@ -1,9 +1,10 @@
 //! The outcomes and commits on disk.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use triumvir_protocol::{Decisions, Outcome, SegmentShelf, Segments, TxnId};
 use triumvir_replication::{Change, Shelf};
 use triumvir_wire::stored::segments::Stored;
@@ -72,7 +73,7 @@ impl SegmentRows {
     }
 
     fn items<T: Stored>(&self, last: &LastRead<T>, number: u64) -> Arc<[T]> {
-        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = last.lock();
         last.take_if(|(known, _)| *known != number);
         let read = || (number, certain(T::decode(certain(self.row::<T>(number)))));
         last.get_or_insert_with(read).1.clone()

@@ -1,16 +1,17 @@
 //! The state that all services of the process share: the channel to the owner task, the owner's published
 //! view, and the connections to other replicas.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::task::TaskTracker;
 use triumvir_findings::Tracker;
 use triumvir_protocol::DiskId;
 use triumvir_replication::ReplicatedLog;
 use triumvir_transport::Credentials;
-use triumvir_wire::{ApiError, Code, MemoryBudget, Reason};
+use triumvir_wire::MemoryBudget;
 
 use crate::state::health::Health;
 use crate::state::input::{Input, OutcomeEvent};
@@ -22,9 +23,6 @@ use crate::state::turns::Turns;
 use crate::state::view::View;
 use crate::time::clock::ClusterClock;
 use crate::{Config, Shutdown};
-
-/// How long a call waits for the feature level. A new cluster has it within this time.
-const LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 /// Shared by every service.
 #[derive(Debug)]
@@ -38,8 +36,6 @@ pub(crate) struct Shared {
     pub(crate) started: Instant,
     /// The last participant that was refused because it belongs to another cluster, and when.
     pub(crate) foreign: watch::Sender<Option<(Arc<str>, Instant)>>,
-    /// A copy of a participant waits for a higher feature level.
-    pub(crate) level_wanted: Notify,
     pub(crate) disk: DiskId,
     pub(crate) starts: Starts,
     pub(crate) named: Named,
@@ -69,7 +65,7 @@ impl Shared {
     pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
     pub(crate) fn survey(&self) -> MutexGuard<'_, Survey> {
-        self.survey.lock().unwrap_or_else(PoisonError::into_inner)
+        self.survey.lock()
     }
 
     /// The current view.
@@ -105,23 +101,6 @@ impl Shared {
             true => Some(self.config.advertised()),
             false => self.address(leader),
         }
-    }
-
-    /// Waits until the cluster has the feature level that `what` need. `what` is a plural.
-    pub(crate) async fn await_level(&self, level: u32, what: &str) -> Result<(), ApiError> {
-        if self.view.borrow().feature_level >= level {
-            return Ok(());
-        }
-        self.level_wanted.notify_one();
-        let mut view = self.view.clone();
-        let raised = view.wait_for(|view| view.feature_level >= level);
-        if let Ok(Ok(_)) = tokio::time::timeout(LEVEL_WAIT, raised).await {
-            return Ok(());
-        }
-        let detail = format!(
-            "{what} need feature level {level}: all replicas must be upgraded, and answer once"
-        );
-        Err(ApiError::new(Code::NoLeader, detail).because(Reason::FEATURE_LEVEL))
     }
 
     /// Sends a request to the owner. `None` if the owner has ended or drops the request, which it does when

@@ -129,7 +129,7 @@ pub(crate) struct DrainCall {
     pub(crate) drained: bool,
     /// The URI in the operator's certificate, or an empty text.
     pub(crate) by: Arc<str>,
-    pub(crate) reply: oneshot::Sender<Option<bool>>,
+    pub(crate) reply: oneshot::Sender<Option<()>>,
 }
 
 /// A call that one record carries out, and its entry in the audit log.
@@ -209,10 +209,6 @@ pub(crate) struct Hello {
     pub(crate) participant: ParticipantId,
     pub(crate) incarnation: Incarnation,
     pub(crate) disk: DiskId,
-    /// Whether it answers questions about unclaimed work.
-    pub(crate) answers_unclaimed: bool,
-    /// Whether it understands which transactions a restored cluster does not know.
-    pub(crate) knows_restores: bool,
     /// Whether it proves its lock when it is asked to.
     pub(crate) proves: bool,
     /// The other participants that it has ever known.

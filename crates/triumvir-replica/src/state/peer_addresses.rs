@@ -1,7 +1,8 @@
 //! Where other replicas say that they are. `members::address_changes` looks for them there.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// The addresses that other replicas have named as their own.
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ impl Named {
         self.lock().get(&replica).cloned()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<u64, String>> {
+        self.0.lock()
     }
 }

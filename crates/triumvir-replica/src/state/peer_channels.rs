@@ -2,9 +2,9 @@
 //! Raft has its own connections. Relayed calls have such channels, too, to any process of the cluster.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use triumvir_transport::{Credentials, Expected, Role, Timeouts};
 
@@ -40,7 +40,7 @@ impl PeerChannels {
         expected: Expected,
     ) -> Result<Channel, tonic::transport::Error> {
         let key = (address.to_owned(), expected.clone());
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if let Some(channel) = kept.get(&key) {
             return Ok(channel.clone());
         }

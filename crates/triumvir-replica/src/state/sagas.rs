@@ -70,7 +70,6 @@ pub(crate) struct Change {
     pub(crate) name: SagaName,
     pub(crate) record: SagaRecord,
     pub(crate) audit: Option<Action>,
-    /// They are dropped below feature level 12.
     pub(crate) tags: Tags,
 }
 

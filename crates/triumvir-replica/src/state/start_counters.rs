@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use triumvir_storage::{Started, Writer, next_start, put_old_copy, put_start};
 
 /// The starts of all replicas.
@@ -67,7 +68,7 @@ impl Starts {
 
     /// Replica `replica` tells its number, or 0. Returns the highest one that it has ever told.
     pub(crate) fn hear(&self, replica: u64, start: u64) -> u64 {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let highest = known.entry(replica).or_default();
         if start > *highest && replica != self.replica {
             *highest = start;

@@ -19,8 +19,6 @@ pub(crate) struct Survey {
     pub(crate) has_asked_all: bool,
     /// The participants whose copy in this process works.
     pub(crate) working: BTreeSet<String>,
-    /// Those of which another copy has announced that it works.
-    pub(crate) working_elsewhere: BTreeSet<String>,
     /// Those whose copy need not work: they are drained, or wait for an adapter with a data directory.
     pub(crate) resting: BTreeSet<String>,
     /// When each copy in this process last worked.
@@ -53,7 +51,6 @@ impl Survey {
         now: Instant,
     ) {
         self.working.clear();
-        self.working_elsewhere.clear();
         self.resting.clear();
         for copies in &status.copies {
             let Some(own) = hosted.get(&copies.name) else {
@@ -66,11 +63,8 @@ impl Survey {
                 copies.ailment.is_empty()
                     && known.is_some_and(|one| one.address == **holder && one.trouble.is_empty())
             });
-            for address in holder.chain(&copies.standbys) {
-                match address == own {
-                    true => self.working.insert(copies.name.clone()),
-                    false => self.working_elsewhere.insert(copies.name.clone()),
-                };
+            if holder.chain(&copies.standbys).any(|address| address == own) {
+                self.working.insert(copies.name.clone());
             }
             if copies.waiting.contains(own) || known.is_some_and(|one| one.drained) {
                 self.resting.insert(copies.name.clone());

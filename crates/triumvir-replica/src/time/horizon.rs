@@ -10,7 +10,6 @@
 use std::time::{Duration, Instant};
 
 use triumvir_protocol::{Coordinator, CoordinatorOutputs, Decisions, RecordState, TxnId};
-use triumvir_wire::versions::SEGMENT_LEVEL;
 
 use crate::Config;
 
@@ -92,7 +91,7 @@ fn last_in_excess(decisions: &Decisions, max: usize) -> Option<TxnId> {
 }
 
 /// The bound above which `max` outcomes stay, if somebody would otherwise have more transactions in memory. That can be a
-/// replica below [`SEGMENT_LEVEL`], a participant with a data directory, or the record of an outside resource.
+/// participant with a data directory, or the record of an outside resource.
 fn last_to_fit(decisions: &Decisions, max: usize) -> Option<TxnId> {
     let last = last_in_excess(decisions, max)?;
     // A new participant has none of the earlier branches, and the log may not say yet that its journal is in a database.
@@ -103,9 +102,7 @@ fn last_to_fit(decisions: &Decisions, max: usize) -> Option<TxnId> {
     });
     let resources = decisions.outside().resources.values();
     let mut confirmed = resources.map(|resource| resource.confirmed.len());
-    let is_full = has_too_many
-        || decisions.feature_level() < SEGMENT_LEVEL
-        || confirmed.any(|count| count >= max);
+    let is_full = has_too_many || confirmed.any(|count| count >= max);
     is_full.then_some(last)
 }
 
@@ -223,8 +220,6 @@ mod tests {
         };
         let (mut decisions, _) = leader(0, 9);
         let cut = Some(TxnId::at_millis(7));
-        assert_eq!(last_to_fit(&decisions, 2), cut);
-        decisions.apply(9, Record::FeatureLevel(SEGMENT_LEVEL));
         register(&mut decisions, "new", 8);
         assert_eq!(last_to_fit(&decisions, 2), None);
         let old = register(&mut decisions, "old", 1);

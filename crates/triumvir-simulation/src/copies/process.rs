@@ -1,11 +1,12 @@
 //! The process of one copy. Like the real one, it has a runtime for the connection with the lock, and one for each term.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
+use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use triumvir_adapter::copies::{Host, Settings, State, Term, run_in_simulation};
@@ -69,7 +70,7 @@ struct Threads {
 
 impl Host for Threads {
     fn simulated_runtime(&self) -> Option<Handle> {
-        Some(lock(&self.runtime).insert(runtime()).handle().clone())
+        Some(self.runtime.lock().insert(runtime()).handle().clone())
     }
 
     fn term_ended(&self) {
@@ -129,15 +130,15 @@ impl Process {
         let term = running.term.clone();
         if self.rests > running.ran {
             // All timers that have expired meanwhile are late.
-            for runtime in lock(&term.runtime).iter().chain([&running.runtime]) {
+            for runtime in term.runtime.lock().iter().chain([&running.runtime]) {
                 runtime.block_on(tokio::time::advance(now - running.ran));
             }
         }
         running.ran = now;
-        if let Some(runtime) = &*lock(&term.runtime) {
+        if let Some(runtime) = &*term.runtime.lock() {
             advance(runtime, now);
         }
-        if let Some(writer) = &mut *lock(&term.writer) {
+        if let Some(writer) = &mut *term.writer.lock() {
             while writer.is_due() {
                 write(writer, self.id, &self.server);
             }
@@ -161,7 +162,7 @@ impl Process {
         let threads = term.clone();
         let begin = move |term: &Term<u64>| {
             let steps = term.folder.database().in_steps();
-            *lock(&threads.writer) = Some(Writer::new(node, steps));
+            *threads.writer.lock() = Some(Writer::new(node, steps));
             post.clone()
         };
         let (state, task) = match self.work.clone() {
@@ -213,8 +214,8 @@ impl Process {
 
     /// The connection with the lock must be gone, so that a write that waits for it fails.
     fn end_term(&self, term: &Threads) {
-        drop(lock(&term.runtime).take());
-        if let Some(mut writer) = lock(&term.writer).take() {
+        drop(term.runtime.lock().take());
+        if let Some(mut writer) = term.writer.lock().take() {
             if writer.is_waiting() {
                 write(&mut writer, self.id, &self.server);
             }
@@ -243,7 +244,7 @@ impl Process {
     pub(super) fn flush(&mut self) {
         let running = self.running.as_ref().filter(|own| own.ran >= self.rests);
         if let Some(running) = running
-            && let Some(writer) = &mut *lock(&running.term.writer)
+            && let Some(writer) = &mut *running.term.writer.lock()
             && !writer.is_waiting()
         {
             write(writer, self.id, &self.server);
@@ -255,8 +256,4 @@ impl Process {
 fn write(writer: &mut Writer, node: NodeId, server: &Server) {
     let turn = || writer.take_turn().then(|| server.durable()).flatten();
     server.judge.watch_copy(node, turn);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,10 @@
 //! A resource whose work is in the simulated server, beside the journal. It stands for a database adapter.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 use triumvir_participant::{
     BranchId, Decision, JournalReader, ParticipantKind, Payload, Prepared, Recovered, Refusal,
@@ -42,7 +42,7 @@ impl Adapter {
     }
 
     fn ids(&self) -> MutexGuard<'_, BTreeMap<TxnId, u64>> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ids.lock()
     }
 
     /// Runs a `statement` about `txn` on a new connection, and retries it until it is answered.

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use redb::{ReadableDatabase as _, StorageBackend, TableDefinition, WriteTransaction};
+use redb::{
+    ReadableDatabase as _, ReadableTable as _, StorageBackend, TableDefinition, WriteTransaction,
+};
 use twox_hash::XxHash3_64;
 
 use super::{Changes, apply};
@@ -275,7 +277,7 @@ impl ChangeLog {
         self.filled = found.max(BLOCK);
         let headers = [self.file_header(), sealed(self.salt, [MAGIC, size, 0, 0])];
         self.file.write(0, headers.as_flattened())?;
-        self.file.sync_data()
+        Ok(self.file.sync_data()?)
     }
 
     fn file_header(&self) -> [u8; HEADER_BYTES] {

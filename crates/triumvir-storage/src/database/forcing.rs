@@ -1,8 +1,8 @@
 //! Makes commits durable: with a record in the log of changes, or by forcing the database itself.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use redb::{Durability, ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
 use super::{Database, FORMAT, FORMAT_KEY, FORMAT_VERSION, FORMAT_WITH_CHANGES};
@@ -141,17 +141,14 @@ impl Database {
 
     /// The tables whose types are known to be right.
     pub(crate) fn checked_tables(&self) -> MutexGuard<'_, BTreeMap<String, u8>> {
-        let tables = self.inner.tables.lock();
-        tables.unwrap_or_else(PoisonError::into_inner)
+        self.inner.tables.lock()
     }
 
     pub(super) fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        let backlog = self.inner.backlog.lock();
-        backlog.unwrap_or_else(PoisonError::into_inner)
+        self.inner.backlog.lock()
     }
 
     fn change_log(&self) -> MutexGuard<'_, Option<ChangeLog>> {
-        let log = self.inner.changes.lock();
-        log.unwrap_or_else(PoisonError::into_inner)
+        self.inner.changes.lock()
     }
 }

@@ -250,7 +250,7 @@ fn a_row_that_is_damaged_while_the_database_is_open_is_not_returned() {
         .write_all_at(b"9", at as u64 + 4)
         .unwrap();
     let read = || -> Result<_, StorageError> {
-        let row = database.read()?.open_table(ROWS)?.get("pay")?;
+        let row = database.read()?.open_table(ROWS)?.get_owned("pay")?;
         Ok(row.map(|row| row.value().to_owned()))
     };
     let found = read();

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use redb::StorageBackend;
 
 use super::CheckpointMode;
@@ -97,8 +98,7 @@ impl<B: StorageBackend> Checkpoints<B> {
             if state.stopping {
                 return Err(io::Error::other("the checkpoint thread has stopped"));
             }
-            let waited = self.shared.changed.wait(state);
-            state = waited.unwrap_or_else(PoisonError::into_inner);
+            self.shared.changed.wait(&mut state);
         }
         state.floor()
     }
@@ -109,7 +109,7 @@ impl<B> Checkpoints<B> {
     pub(super) fn stop(&self) {
         self.shared.lock().stopping = true;
         self.shared.changed.notify_all();
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut thread = self.thread.lock();
         if let Some(thread) = thread.take()
             && thread.join().is_err()
         {
@@ -129,7 +129,7 @@ impl State {
 
 impl<B> Shared<B> {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -142,8 +142,7 @@ impl<B: StorageBackend> Shared<B> {
                 self.run_checkpoint();
                 state = self.lock();
             } else {
-                let waited = self.changed.wait(state);
-                state = waited.unwrap_or_else(PoisonError::into_inner);
+                self.changed.wait(&mut state);
             }
         }
     }

@@ -5,11 +5,11 @@
 
 use std::io;
 use std::num::NonZeroU32;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
-use super::{BLOCK_BYTES, lock};
+use super::BLOCK_BYTES;
 
 /// The checksums of a file's blocks, by their numbers.
 #[derive(Default)]
@@ -19,7 +19,7 @@ impl Checksums {
     /// Notes that `data` was written at `offset`.
     pub(super) fn note(&self, offset: u64, data: &[u8]) {
         for (number, checksum) in blocks(offset, data) {
-            *slot(&mut lock(&self.0), number) = checksum;
+            *slot(&mut self.0.lock(), number) = checksum;
         }
     }
 
@@ -27,7 +27,7 @@ impl Checksums {
     pub(super) fn verify(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         for (number, checksum) in blocks(offset, data) {
             if let Some(found) = checksum
-                && *slot(&mut lock(&self.0), number).get_or_insert(found) != found
+                && *slot(&mut self.0.lock(), number).get_or_insert(found) != found
             {
                 let why = format!(
                     "the database file is damaged: its block {number} has changed on the disk"
@@ -40,7 +40,7 @@ impl Checksums {
 
     /// Forgets the blocks that do not fit into a file of `len` bytes.
     pub(super) fn truncate(&self, len: u64) {
-        lock(&self.0).truncate((len / BLOCK_BYTES as u64) as usize);
+        self.0.lock().truncate((len / BLOCK_BYTES as u64) as usize);
     }
 }
 

@@ -183,7 +183,7 @@ impl Layer {
         let inside = self.len.saturating_sub(start).min(run.len() as u64) as usize;
         match inside {
             0 => Ok(()),
-            _ => file.write(start, &run[..inside]),
+            _ => Ok(file.write(start, &run[..inside])?),
         }
     }
 

@@ -3,8 +3,9 @@
 //! checkpoint, blocks that a checkpoint is writing to the file, the file itself.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::StorageBackend;
 
 use super::layer::Layer;
@@ -116,11 +117,11 @@ impl<B: StorageBackend> Layers<B> {
     }
 
     fn reading(&self) -> RwLockReadGuard<'_, Stack> {
-        self.stack.read().unwrap_or_else(PoisonError::into_inner)
+        self.stack.read()
     }
 
     fn changing(&self) -> RwLockWriteGuard<'_, Stack> {
-        self.stack.write().unwrap_or_else(PoisonError::into_inner)
+        self.stack.write()
     }
 }
 
@@ -132,7 +133,7 @@ impl Stack {
         offset: u64,
         out: &mut [u8],
     ) -> io::Result<()> {
-        let from_file = |at: u64, out: &mut [u8]| file.read(at, out);
+        let from_file = |at: u64, out: &mut [u8]| Ok(file.read(at, out)?);
         let checkpointing = |at: u64, out: &mut [u8]| match &self.checkpointing {
             Some(checkpointing) => checkpointing.read(from_file, at, out),
             None => from_file(at, out),

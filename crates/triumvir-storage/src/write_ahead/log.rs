@@ -188,7 +188,7 @@ impl<B: StorageBackend> Log<B> {
             at += record.header.size();
         };
         record.write(file, at)?;
-        file.sync_data()
+        Ok(file.sync_data()?)
     }
 
     /// Applies the records of one file to `written`, except those up to `floor`, whose blocks are

@@ -21,9 +21,10 @@ mod tests;
 use std::fmt;
 use std::io;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::{BackendError, StorageBackend};
 
 use self::checkpoints::Checkpoints;
@@ -152,7 +153,7 @@ impl<B: StorageBackend> Shared<B> {
 
     /// Ends a force that may end later, or waits while another thread does. Fails if any force has failed.
     fn wait(&self) -> io::Result<()> {
-        let mut unwritten = lock(&self.unwritten);
+        let mut unwritten = self.unwritten.lock();
         match unwritten.take() {
             Some(forcing) => self.force(forcing),
             None => self.log().as_ref().map(drop).ok_or_else(failed_before),
@@ -178,37 +179,33 @@ impl<B: StorageBackend> Shared<B> {
     }
 
     fn log(&self) -> MutexGuard<'_, Option<Log<B>>> {
-        lock(&self.log)
+        self.log.lock()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<B: StorageBackend> StorageBackend for WalBackend<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.shared.layers.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.shared.layers.read(offset, out)?;
-        self.shared.checksums.verify(offset, out)
+        Ok(self.shared.checksums.verify(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.shared.layers.set_len(len);
         self.shared.checksums.truncate(len);
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.shared.layers.write(offset, data)?;
         self.shared.checksums.note(offset, data);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let shared = &self.shared;
         if shared.waits_for_magic.load(Ordering::Relaxed) {
             if !shared.has_magic()? {
@@ -222,16 +219,16 @@ impl<B: StorageBackend> StorageBackend for WalBackend<B> {
             return Ok(());
         };
         if !later {
-            return shared.force(forcing);
+            return Ok(shared.force(forcing)?);
         }
-        *lock(&shared.unwritten) = Some(forcing);
+        *shared.unwritten.lock() = Some(forcing);
         Ok(())
     }
 
     /// Discards writes that were not forced.
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         let shared = &self.shared;
-        let unwritten = lock(&shared.unwritten).take();
+        let unwritten = shared.unwritten.lock().take();
         let ended = unwritten.map_or(Ok(()), |forcing| shared.force(forcing));
         let completed = match shared.log().take() {
             Some(mut log) => shared.complete(&mut log),
@@ -242,7 +239,9 @@ impl<B: StorageBackend> StorageBackend for WalBackend<B> {
             tracing::error!(%error, "the last checkpoint of the database file failed");
         }
         shared.checkpoints.stop();
-        ended.and(completed).and(shared.layers.file.close())
+        let closed = shared.layers.file.close();
+        ended.and(completed)?;
+        closed
     }
 
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {

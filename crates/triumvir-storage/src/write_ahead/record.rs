@@ -134,7 +134,7 @@ impl Record {
 
     /// Writes the same bytes again, at offset `at` of `log`.
     pub(super) fn write(&self, log: &impl StorageBackend, at: u64) -> io::Result<()> {
-        log.write(at, &self.bytes)
+        Ok(log.write(at, &self.bytes)?)
     }
 
     /// The blocks of the record as a layer.

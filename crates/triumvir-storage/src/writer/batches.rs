@@ -1,7 +1,7 @@
 //! What the writer thread does: it takes batches from the queue, commits them and answers.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -56,9 +56,7 @@ impl WriterThread {
             let left = until.map_or(CHECK_EVERY, |at| {
                 at.saturating_duration_since(Instant::now())
             });
-            let woken = self.shared.wake.wait_timeout(queue, left);
-            let (woken, waited) = woken.unwrap_or_else(PoisonError::into_inner);
-            queue = woken;
+            let waited = self.shared.wake.wait_for(&mut queue, left);
             if until.is_none() && waited.timed_out() {
                 // A disk that hangs must not block those who submit.
                 drop(queue);

@@ -11,7 +11,7 @@ pub const PREFIX: &str = "triumvir/";
 /// each statement of an application is a transaction of its own.
 pub const NOT_PREPARED: &str = "not-prepared";
 
-/// The piece of work whose commit request follows its PREPARE at once. Earlier releases take it for any other piece.
+/// The piece of work whose commit request follows its PREPARE at once.
 #[doc(hidden)]
 pub const COMMIT_FOLLOWS: &str = "commit-follows";
 

@@ -169,7 +169,6 @@ pub struct Blame {
 impl std::fmt::Display for Blame {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.message {
-            // A released relay reads this sentence.
             Some(number) => write!(f, "message {number}: {}", self.why),
             None => f.write_str(&self.why),
         }

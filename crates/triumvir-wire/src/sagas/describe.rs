@@ -5,7 +5,6 @@ use triumvir_protocol::sagas::{
     Sagas, Step, StepKind, Tombstone,
 };
 
-use crate::versions::FLOW_LEVEL;
 use crate::{ids, v1};
 
 /// A saga without its data.
@@ -169,7 +168,6 @@ pub fn attempt(
     feature_level: u32,
     now: u64,
 ) -> Option<v1::SagaAttempt> {
-    let flows = feature_level >= FLOW_LEVEL;
     let saga = sagas.get(name)?;
     let attempt = saga.attempt.as_ref()?;
     let ahead_millis = if attempt.runs_ahead { AHEAD_MILLIS } else { 0 };
@@ -198,12 +196,8 @@ pub fn attempt(
         local,
         traceparent: saga.trace.as_deref().unwrap_or_default().into(),
         feature_level,
-        visit: if flows {
-            visit(saga.path.current_repeats())
-        } else {
-            0
-        },
-        now_millis: if flows { now } else { 0 },
+        visit: visit(saga.path.current_repeats()),
+        now_millis: now,
         progress: saga.step.progress.as_deref().map(Into::into),
         parent: saga
             .family

@@ -263,9 +263,7 @@ impl From<v1::SagaDescription> for SagaView {
             step: set(wire.step),
             undo: wire.undo,
             cause: set(wire.cause),
-            took_effect: wire
-                .took_effect
-                .unwrap_or_else(|| crate::released::says_took_effect(&wire.stuck)),
+            took_effect: wire.took_effect.unwrap_or_default(),
             stuck: set(wire.stuck),
             restored: wire.restored,
             failures: wire.failures,

@@ -59,14 +59,6 @@ pub struct Code {
 }
 
 impl Worker {
-    /// Whether a cluster below [`PLAN_LEVEL`](crate::versions::PLAN_LEVEL) would get its plan wrong.
-    pub fn needs_plan_level(&self) -> bool {
-        let is_new = |(task, code): (&Task, &Code)| {
-            task.kind == StepKind::Local || code.policy != Policy::default()
-        };
-        self.plan.version > 0 || self.tasks.iter().any(is_new)
-    }
-
     /// Whether a limit applies to this code.
     #[doc(hidden)]
     pub fn is_limited(&self, task: &Task) -> bool {
@@ -88,24 +80,6 @@ impl Worker {
         numbered
             .filter(|(_, step)| fits(step))
             .fold(0, |all, (at, _)| all | 1 << at)
-    }
-
-    /// Like [`Worker::needs_plan_level`], for [`FLOW_LEVEL`](crate::versions::FLOW_LEVEL).
-    #[doc(hidden)]
-    pub fn needs_flow_level(&self) -> bool {
-        let is_new = |step: &Step| {
-            step.joins
-                || !step.signals.is_empty()
-                || step.otherwise.is_some() && step.within.is_none()
-        };
-        let mut limits = self
-            .tasks
-            .values()
-            .map(|code| code.limit)
-            .chain([self.limit]);
-        self.plan.history.is_some()
-            || self.plan.steps.iter().chain(&self.plan.retired).any(is_new)
-            || limits.any(|limit| limit != Limit::default())
     }
 }
 

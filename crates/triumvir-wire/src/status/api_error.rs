@@ -3,9 +3,9 @@
 use std::ops::Deref;
 
 use super::{Applied, Code, Failure, REASON_METADATA, Reason};
-use crate::{WireError, released, v1};
+use crate::{WireError, v1};
 
-/// A [`Failure`] with its [`Reason`]. Unlike the released `Failure`, this type can get more fields.
+/// A [`Failure`] with its [`Reason`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{failure}")]
 #[non_exhaustive]
@@ -48,7 +48,7 @@ impl ApiError {
         let failure = Failure::from_status(status);
         let word = status.metadata().get(REASON_METADATA);
         let reason = word.and_then(|word| Reason::received(word.to_str().ok()?));
-        let reason = reason.unwrap_or_else(|| released::reason(&failure));
+        let reason = reason.unwrap_or_else(|| failure.code.into());
         Self { failure, reason }
     }
 }

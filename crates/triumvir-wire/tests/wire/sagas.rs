@@ -445,6 +445,7 @@ fn sagas_are_read_back() {
         level_9(),
         level_11(),
         crate::runs::level_15(),
+        crate::refusals::level_18(),
     ] {
         assert_eq!(decode_records(&*encode_records(&records)).unwrap(), records);
         state.restore_after_loss(Horizon(TxnId::at_millis(10)));

@@ -13,6 +13,7 @@ use triumvir_wire::stored::{
     encode_records,
 };
 
+use crate::refusals::level_18;
 use crate::runs::level_15;
 use crate::sagas::{level_7, level_8, level_9, level_11, level_12};
 
@@ -449,6 +450,7 @@ fn the_formats_are_fixed() {
         format!("level-15-state {}", hex(encode_decisions(&level_15().1))),
         format!("level-17 {}", hex(encode_records(&level_17().0))),
         format!("level-17-state {}", hex(encode_decisions(&level_17().1))),
+        format!("level-18-state {}", hex(encode_decisions(&level_18().1))),
     ];
     lines.extend(
         branches()

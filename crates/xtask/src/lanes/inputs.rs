@@ -10,11 +10,12 @@ use crate::process::{self, root};
 /// A hash for each part of a lane's inputs, by the name of that part.
 pub(super) type Inputs = BTreeMap<String, u64>;
 
-/// The name for the files that are in no area. Every lane reads them.
+/// The name for the files that are in no area. Every lane reads them, unless it lists its files.
 const SHARED: &str = "shared files";
 
 /// The hashes of the checkout at one moment.
 pub(super) struct Files {
+    by_path: BTreeMap<String, u64>,
     areas: Inputs,
     environment: u64,
 }
@@ -42,13 +43,29 @@ impl Files {
             let sum = areas.entry(area_of(table, path).to_owned()).or_default();
             *sum = hash(&(*sum, path, content));
         }
-        Self { areas, environment }
+        Self {
+            by_path: files.clone(),
+            areas,
+            environment,
+        }
     }
 
     pub(super) fn inputs_of(&self, lane: &Lane) -> Inputs {
         let mut inputs = self.areas.clone();
         if let Some(reads) = &lane.reads {
             inputs.retain(|area, _| area == SHARED || reads.contains(area));
+        }
+        if let Some(ends) = &lane.only {
+            let is_read = |path: &str| {
+                ends.iter()
+                    .any(|end| path.starts_with(end) || path.ends_with(end))
+            };
+            let read: Vec<_> = self
+                .by_path
+                .iter()
+                .filter(|(path, _)| is_read(path))
+                .collect();
+            inputs = Inputs::from([("its files".into(), hash(&read))]);
         }
         inputs.insert("its steps".into(), hash(&format!("{:?}", lane.steps)));
         inputs.insert("compiler or variables".into(), self.environment);
@@ -81,6 +98,7 @@ mod tests {
             { name = 'all', tier = 'gate', steps = [{ tests = 'a' }] },
             { name = 'examples', tier = 'gate', steps = [{ tests = 'b' }], reads = ['examples'] },
             { name = 'manual', tier = 'gate', steps = [{ tests = 'c' }], reads = ['manual'] },
+            { name = 'go', tier = 'gate', steps = [{ tests = 'e' }], only = ['go/', '.go'] },
         ]";
 
     fn inputs(table: &str, files: &[(&str, u64)]) -> Vec<(String, Inputs)> {
@@ -110,6 +128,9 @@ mod tests {
             "all examples"
         );
         assert_eq!(stale(TABLE, &[page, ("new", 1)]), "all examples manual");
+        for path in ["go/go.mod", "pages/a.go"] {
+            assert!(stale(TABLE, &[page, (path, 1)]).ends_with(" go"));
+        }
         assert_eq!(stale(&TABLE.replace("'b'", "'d'"), &[page]), "examples");
     }
 }

@@ -11,7 +11,7 @@ use super::{Lane, Table, Tier};
 use crate::process::run;
 use crate::steps::Steps;
 use crate::test::{Environment, Suite, first, names_of};
-use crate::{java, upgrade};
+use crate::{build, java, upgrade};
 
 pub(crate) struct Runner<'a> {
     table: &'a Table,
@@ -31,10 +31,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Runs the lanes of the gate. Only the first one is not repeated, because `.ci/run` has just run it by itself.
+    /// Runs the lanes of the gate. The first one is not repeated, because `.ci/run` has just run it by itself. Nor is one that
+    /// lists its files, until they change.
     pub(crate) fn gate(&mut self) {
         for lane in self.table.tier(Tier::Gate) {
-            match lane.name == first::LANE {
+            match lane.name == first::LANE || lane.only.is_some() {
                 true => self.resume(lane),
                 false => self.run(lane),
             }
@@ -145,6 +146,9 @@ fn add_tests(work: &Work, with: Environment, tier: Tier, steps: &mut Steps) {
             Work::JavaLong(classes) => suite.java(&java::long(classes)),
             _ => suite.of(&work.tests().unwrap_or_default()),
         };
+        if let Work::Simulations(_) = work {
+            tests.args(["--test=seeds", build::OPTIMISED]);
+        }
         if tier == Tier::Long && work.tests().is_some() {
             tests.args(LONG);
         }

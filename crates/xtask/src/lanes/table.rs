@@ -33,6 +33,8 @@ pub(crate) struct Lane {
     pub(crate) tier: Tier,
     /// `None` means all areas.
     pub(super) reads: Option<Vec<String>>,
+    /// The beginnings and ends of all the paths that it reads. They take the place of the areas.
+    pub(super) only: Option<Vec<String>>,
     pub(super) steps: Vec<Step>,
 }
 
@@ -57,6 +59,7 @@ pub(super) enum Work {
     Tests(String),
     Soak(String),
     Repeat(String),
+    Simulations(String),
     Java(Vec<String>),
     JavaLong(Vec<String>),
     Upgrade(String),
@@ -161,6 +164,7 @@ impl Work {
         match self {
             Self::Tests(set) | Self::Repeat(set) => Some(format!("({set}) - {SOAK}")),
             Self::Soak(set) => Some(format!("({set}) & {SOAK}")),
+            Self::Simulations(set) => Some(format!("({set}) & binary(=seeds)")),
             Self::Java(_) | Self::JavaLong(_) | Self::Upgrade(_) | Self::Task(_) => None,
         }
     }

@@ -1,4 +1,4 @@
-//! The first lane, for a newcomer. It begins with the demo's build, and needs only PostgreSQL and Python.
+//! The first lane, for a newcomer. It needs only PostgreSQL and Python.
 
 use std::path::Path;
 
@@ -20,12 +20,9 @@ pub(crate) fn add(steps: &mut Steps) {
     }) else {
         return;
     };
-    let Some(binary) = steps.make("the demo's build", build::demo) else {
+    let Some(binary) = steps.make("the build of the tests", build::first) else {
         return;
     };
-    if steps.make("the build of the tests", build::first).is_none() {
-        return;
-    }
     steps.run(
         "unit tests, transcripts, and the main job with real processes",
         || run(&mut tests(&binary, &scratch)),

@@ -29,7 +29,7 @@ fn cargo_test_names_each_package_that_it_leaves_out() {
     let others: BTreeSet<_> = others.filter_map(|it| it["name"].as_str()).collect();
     assert_eq!(others, LEFT_OUT.map(|(name, _)| name).into());
 
-    if std::env::var_os(super::BINARY).is_none() {
+    if std::env::var_os(super::suite::BINARY).is_none() {
         let lines = LEFT_OUT.map(|(name, why)| format!("  {name}, which {why}\n"));
         let notice = format!(
             "\n`cargo test` leaves out the model's broken rules, the commands of optional adapters, and these packages:\n\

@@ -90,7 +90,7 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("triumvir-activemq", &["messages"]),
-    ("triumvir-kafka", &["messages"]),
+    ("triumvir-kafka", &["wire", "messages"]),
     ("triumvir-nats", &["messages"]),
     ("triumvir-rabbitmq", &["messages"]),
     ("triumvir-redis", &["messages"]),

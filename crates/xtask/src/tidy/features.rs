@@ -1,4 +1,4 @@
-//! Checks that the three builds give each crate the same features, so that none is compiled twice.
+//! Checks that all builds give each crate the same features, so that none is compiled twice.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,6 +10,14 @@ use crate::build;
 use crate::process::{cargo_command, rustc};
 
 const MANIFEST: &str = "crates/triumvir-features/Cargo.toml";
+
+/// These have features for the optional adapters, which the first lane does not build.
+const WITH_ADAPTERS: [&str; 4] = [
+    "triumvir-chaos ",
+    "triumvir-cli ",
+    "triumvir-demo ",
+    "triumvir-tests ",
+];
 
 /// Cargo selects features separately for what runs in the program, and for what runs in the build. The first view has
 /// only the former.
@@ -24,10 +32,8 @@ pub(super) fn check(findings: &mut Findings) -> anyhow::Result<()> {
         // The demo's own crates have no failpoints.
         found.retain(|line| !line.starts_with("triumvir"));
         found.extend(crates(build::first_cargo(&["tree"]), edges)?);
-        // These would bring the client of MariaDB into the first lane.
-        found.retain(|line| {
-            !line.starts_with("triumvir-tests ") && !line.starts_with("triumvir-chaos ")
-        });
+        found.extend(crates(build::first_program_cargo(&["tree"]), edges)?);
+        found.retain(|line| !WITH_ADAPTERS.iter().any(|name| line.starts_with(name)));
         for line in found.difference(&all) {
             let name = line.split_inclusive(' ').take(2).collect::<String>();
             let wanted: Vec<_> = all.iter().filter(|one| one.starts_with(&name)).collect();

@@ -24,6 +24,7 @@ pub(super) fn check(files: &[PathBuf], findings: &mut Findings) -> anyhow::Resul
     for path in files
         .iter()
         .filter(|path| path.extension().is_some_and(|end| end == "rs"))
+        .filter(|path| !path.starts_with(crate::proto::DIRECTORY))
     {
         check_file(path, &read(path)?, findings);
     }

@@ -65,9 +65,7 @@ impl Present {
         names.retain(|name| {
             let copies = status.copies.iter().filter(|one| one.name == *name);
             let mut working = copies.flat_map(|one| one.holder.iter().chain(&one.standbys));
-            let has_own_port = installed.has_port(name);
-            self.participant(name).is_some_and(|one| !one.drained)
-                && (has_own_port || !working.any(is_apart))
+            self.participant(name).is_some_and(|one| !one.drained) && !working.any(is_apart)
         });
         names
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use triumvir_client::TxnId;
 use triumvir_findings::may_lack_commits;
+use triumvir_wire::batch_ids::says_batch;
 use triumvir_wire::ids;
-use triumvir_wire::released::says_batch;
 use triumvir_wire::v1::{self, CopyFault};
 
 use super::compare::{Lacking, compare, is_comparable};
@@ -296,7 +296,7 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use triumvir_wire::released::mark_batch;
+    use triumvir_wire::batch_ids::mark_batch;
 
     use super::*;
 

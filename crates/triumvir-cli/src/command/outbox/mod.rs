@@ -127,7 +127,6 @@ impl Selection {
         self.to.is_some() || self.key.is_some()
     }
 
-    /// `None` if a holder of an earlier release would select the same rows.
     fn filter(&self) -> Option<v1::OutboxFilter> {
         self.has_filter().then(|| v1::OutboxFilter {
             to: self.to.clone().unwrap_or_default(),

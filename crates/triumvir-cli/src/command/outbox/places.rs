@@ -68,9 +68,6 @@ impl Places {
         let mut adapters = Vec::new();
         for (name, answer) in brokers.iter().zip(join_all(asked).await) {
             match answer {
-                Ok((_, answer)) if answer.destinations.is_empty() => output.note(format!(
-                    "messages at the adapter {name} are left out, because it has an earlier version. `triumvir participant orphans {name}` lists them"
-                )),
                 Ok((_, answer)) if answer.destinations.iter().all(say::is_quiet) => {}
                 Ok((adapter, answer)) => {
                     described.destinations.extend(answer.destinations);

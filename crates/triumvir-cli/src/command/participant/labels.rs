@@ -2,13 +2,14 @@
 //! its own.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, ThreadId};
 
 use metrics::{
     Counter, Gauge, Histogram, Key, KeyName, Label, Metadata, NoopRecorder, Recorder, SharedString,
     Unit,
 };
+use parking_lot::{Mutex, MutexGuard};
 use triumvir_adapter::copies::Host;
 
 use crate::{logging, process};
@@ -73,7 +74,7 @@ struct Known {
 
 impl Labels {
     fn gauges(&self) -> MutexGuard<'_, HashMap<Key, Known>> {
-        self.gauges.lock().unwrap_or_else(PoisonError::into_inner)
+        self.gauges.lock()
     }
 
     fn of(&self, key: &Key) -> Key {

@@ -44,7 +44,6 @@ pub(super) fn json_or_file(
     json(&text).map_err(|why| Failure::usage(format!("{} is not valid: {why}", file.display())))
 }
 
-/// Editors on Windows write a byte order mark, and PowerShell writes UTF-16.
 fn read(path: &Path) -> io::Result<String> {
     let source: Box<dyn Read> = match path == Path::new("-") {
         true => Box::new(io::stdin()),
@@ -54,13 +53,5 @@ fn read(path: &Path) -> io::Result<String> {
     if source.take(FILE_MAX as u64).read_to_end(&mut bytes)? == FILE_MAX {
         return Err(io::Error::other("it is too large for a saga"));
     }
-    match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] if rest.len().is_multiple_of(2) => {
-            let units = rest
-                .chunks(2)
-                .map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
-            String::from_utf16(&units.collect::<Vec<_>>()).map_err(io::Error::other)
-        }
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => io::read_to_string(rest),
-    }
+    triumvir_wire::text::decode(&bytes)
 }

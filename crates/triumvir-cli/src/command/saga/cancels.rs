@@ -25,7 +25,6 @@ impl Cancels {
             "stuck" => self.stuck += 1,
             _ if sagas::may_give_up(saga) => self.awaiting_call += 1,
             _ if saga.cancel == Some("accepted") => self.awaiting_attempt += 1,
-            // A cluster below feature level 12 promises nothing either.
             _ => self.uncertain += 1,
         }
     }

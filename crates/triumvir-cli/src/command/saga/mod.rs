@@ -235,7 +235,7 @@ pub(crate) struct SkipArgs {
 enum End {
     /// Its work is there. The saga goes on
     Done,
-    /// Nothing of its work is there. The earlier steps are undone. From feature level 12, a call that has begun is compensated, too
+    /// Nothing of its work is there. The earlier steps are undone. A call that has begun is compensated, too
     Refused,
 }
 

@@ -11,7 +11,7 @@ use crate::command::participant::reload::url_in;
 use crate::settings::{Effective, is_secret};
 
 /// The keys that may differ between machines, in any table.
-const OF_MACHINE: [&str; 9] = [
+const OF_MACHINE: [&str; 8] = [
     "advertise",
     "data",
     "http_hosts",
@@ -19,7 +19,6 @@ const OF_MACHINE: [&str; 9] = [
     "join",
     "listen",
     "metrics_listen",
-    "port",
     "tls",
 ];
 

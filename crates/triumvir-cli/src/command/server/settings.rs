@@ -186,7 +186,7 @@ pub(crate) fn faults(effective: &Effective<Server>) -> Vec<Failure> {
         _ => None,
     });
     own.into_iter()
-        .chain(effective.extra.tables().faults(config))
+        .chain(effective.extra.tables().faults())
         .collect()
 }
 

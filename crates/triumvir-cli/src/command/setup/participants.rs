@@ -208,18 +208,14 @@ fn unquoted(text: &str) -> &str {
 }
 
 fn text_in(path: impl AsRef<Path>) -> io::Result<String> {
-    let path = path.as_ref();
-    match path.is_file() && path.metadata()?.len() < INPUT_BYTES_MAX {
-        true => crate::settings::read_text(path),
-        false => text_of(std::fs::File::open(path)?),
-    }
+    text_of(std::fs::File::open(path)?)
 }
 
 fn text_of(source: impl Read) -> io::Result<String> {
-    let mut limited = source.take(INPUT_BYTES_MAX);
-    let text = io::read_to_string(&mut limited)?;
+    let (mut limited, mut bytes) = (source.take(INPUT_BYTES_MAX), Vec::new());
+    limited.read_to_end(&mut bytes)?;
     match limited.limit() {
         0 => Err(io::ErrorKind::FileTooLarge.into()),
-        _ => Ok(text.trim_start_matches('\u{feff}').to_owned()),
+        _ => triumvir_wire::text::decode(&bytes),
     }
 }

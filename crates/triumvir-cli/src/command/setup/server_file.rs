@@ -144,12 +144,6 @@ impl ServerFile {
         groups.flat_map(Table::keys).map(String::as_str).collect()
     }
 
-    /// Whether the copies of this database have a port of their own.
-    pub(crate) fn has_port(&self, name: &str) -> bool {
-        let table = self.table.get("database").and_then(|all| all.get(name));
-        table.is_some_and(|table| table.get("port").is_some())
-    }
-
     /// The destinations of this database in `[outbox]`.
     pub(crate) fn outbox(&self, name: &str) -> Vec<&str> {
         let list = self.table.get("outbox").and_then(|all| all.get(name));

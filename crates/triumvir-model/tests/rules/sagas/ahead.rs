@@ -216,7 +216,7 @@ impl Model for Run {
             log: Decisions::new(self.rules),
             ..State::default()
         };
-        state.log.apply(1, Record::FeatureLevel(AHEAD_LEVEL));
+        state.log.apply(1, Record::FeatureLevel(REFUSAL_LEVEL));
         state.record(SagaRecord::Start {
             name: name(),
             input: NO_VALUE.into(),

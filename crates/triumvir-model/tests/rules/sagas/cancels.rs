@@ -31,6 +31,9 @@ enum Event {
     Commits,
     /// A call has its effect all the same.
     Fails,
+    /// This attempt at a call has no effect.
+    Refuses,
+    AsksForLater,
     Cancels,
     SkipsAsRefused,
     StartsSuccessor,
@@ -142,6 +145,17 @@ impl State {
         });
         self.record(SagaRecord::Retry(name())).then_some(())
     }
+
+    /// Ends an attempt at a call without an effect. The pivot is never compensated, so its refusal must be final.
+    fn answer_call(&mut self, how: Release) -> Option<()> {
+        let saga = self.saga().filter(|saga| !saga.path.back)?;
+        saga.current()
+            .filter(|step| step.kind == StepKind::Call && !step.pivot)?;
+        let txn = saga.attempt.as_ref()?.binding.txn;
+        self.record(SagaRecord::Release(txn, how, None));
+        self.record(SagaRecord::Retry(name()));
+        Some(())
+    }
 }
 
 impl Model for Run {
@@ -150,7 +164,7 @@ impl Model for Run {
 
     fn init_states(&self) -> Vec<State> {
         let mut log = Decisions::new(self.rules);
-        log.apply(1, Record::FeatureLevel(DEPLOY_LEVEL));
+        log.apply(1, Record::FeatureLevel(REFUSAL_LEVEL));
         vec![State {
             log,
             ..State::default()
@@ -178,8 +192,10 @@ impl Model for Run {
                 Event::Claims,
                 Event::Commits,
                 Event::Fails,
+                Event::Refuses,
                 Event::SkipsAsRefused,
             ]);
+            events.extend((!saga.step.postponed).then_some(Event::AsksForLater));
             events.extend(
                 saga.ended
                     .and(state.answer)
@@ -199,6 +215,8 @@ impl Model for Run {
             }),
             Event::Claims => state.claim()?,
             Event::Commits | Event::Fails => state.end(event == Event::Commits)?,
+            Event::Refuses => state.answer_call(Release::Refused("".into()))?,
+            Event::AsksForLater => state.answer_call(Release::Later(0, None))?,
             Event::Cancels => {
                 let tags = Tags {
                     once: Some(7),
@@ -262,5 +280,6 @@ mutants! {
     s37_last_step_beats_cancel: last_step_beats_cancel, Run::default(), KEPT;
     s37_late_cancel_unreported: late_cancel_unreported, Run::default(), TOLD;
     s38_abandoned_is_refused: abandoned_is_refused, Run::default(), COMPENSATED;
+    s38_refusal_covers_all: refusal_covers_all, Run::default(), COMPENSATED;
     s39_cancel_twice: cancel_twice, Run::default(), SPARED;
 }

@@ -1,12 +1,13 @@
 //! The [`Journal`] in tables. It knows which rows there are.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use futures::channel::oneshot;
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, watch};
 use triumvir_protocol::{Branch, HorizonNotice, LogMark, TxnId};
@@ -119,7 +120,7 @@ impl Rows {
         contents.seen = latest_mark(&stored);
         // A dump takes these addresses along. See `Oversight::replicas`.
         contents.replicas = None;
-        *lock(&rows.writing) = Writing::new(&contents, pending);
+        *rows.writing.lock() = Writing::new(&contents, pending);
         Ok(Opened {
             rows,
             database,
@@ -139,12 +140,12 @@ impl Rows {
 
     /// Says what is over. Call it only after the horizon of `notice` was submitted to the writer.
     pub(crate) fn set_over(&self, notice: HorizonNotice) {
-        *lock(&self.notice) = Some(notice);
+        *self.notice.lock() = Some(notice);
     }
 
     /// The durable row of `txn`, perhaps without its results. Blocks while the database is asked, which is rare.
     pub(crate) fn get(&self, txn: TxnId) -> Result<Option<BranchRow>, StorageError> {
-        let known = lock(&self.known);
+        let known = self.known.lock();
         let row = known.rows.get(&txn).cloned();
         if row.is_some() || txn > known.floor {
             return Ok(row);
@@ -164,14 +165,14 @@ impl Rows {
     /// Has old rows deleted, if that is due. The horizon `stored` has just become durable, together with the number.
     fn prune(&self, stored: TxnId) {
         let (now, number) = (SystemTime::now(), self.number());
-        let mut pruned = lock(&self.pruned);
+        let mut pruned = self.pruned.lock();
         let (before, at) = pruned.unwrap_or((number, UNIX_EPOCH));
         if number - before < PRUNE_EVERY
             && now.duration_since(at).is_ok_and(|time| time < PRUNE_AFTER)
         {
             return;
         }
-        let Some(notice) = lock(&self.notice).take() else {
+        let Some(notice) = self.notice.lock().take() else {
             return;
         };
         *pruned = Some((number, now));
@@ -191,7 +192,7 @@ impl Rows {
 
 impl Journal for Rows {
     fn append(&self, batch: &mut WriteBatch<'_>, entry: JournalEntry) -> Result<(), StorageError> {
-        lock(&self.writing).append(batch, entry)
+        self.writing.lock().append(batch, entry)
     }
 
     fn branch(&self, _: &Database, txn: TxnId) -> Result<JournalledBranch, StorageError> {
@@ -213,7 +214,10 @@ impl Remote for Rows {
     /// Commits the entries of the batch and its `keys` in one transaction of the database.
     fn force(&self, keys: &mut Vec<Row<'_>>) -> Result<(), StorageError> {
         (self.before_write)();
-        let commit = lock(&self.writing).take(keys, &lock(&self.known).rows, self.number());
+        let commit = self
+            .writing
+            .lock()
+            .take(keys, &self.known.lock().rows, self.number());
         let changes = commit.changes;
         if changes == Changes::default() {
             return Ok(());
@@ -232,7 +236,7 @@ impl Remote for Rows {
         block_on(durable).map_err(|_| term_ended())?;
         self.number.store(commit.number, Ordering::Release);
         self.has_carried_votes.fetch_or(carries, Ordering::AcqRel);
-        lock(&self.known).update(put, &deleted);
+        self.known.lock().update(put, &deleted);
         if commit.proves {
             self.raised.send_replace(());
         }
@@ -340,8 +344,4 @@ fn malformed(why: &str) -> StorageError {
 fn term_ended() -> StorageError {
     let why = "this copy no longer holds the database's lock";
     redb::StorageError::Io(io::Error::other(why)).into()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

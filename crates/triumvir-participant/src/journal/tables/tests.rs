@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use redb::ReadableTable as _;
 use triumvir_protocol::{
     Ballot, Branch, BranchState, ClusterId, Digest, Horizon, HorizonNotice, Incarnation, LogMark,
     Mode, ParticipantId, Terms, Voters,

@@ -7,7 +7,6 @@ use triumvir_protocol::{Logout, Record, Revocation, Revoked};
 use triumvir_transport::{Origin, Role, Serial};
 use triumvir_wire::v1::access_client::AccessClient;
 use triumvir_wire::v1::access_server::Access;
-use triumvir_wire::versions::{LOGOUT_LEVEL, REVOCATION_LEVEL};
 use triumvir_wire::{ApiError, Code, v1};
 
 use crate::api::service::cluster::losses::propose;
@@ -62,7 +61,6 @@ impl AccessService {
                 "only an operator may take a revocation back",
             ));
         }
-        shared.await_level(REVOCATION_LEVEL, "revocations").await?;
         let local = || self.change_here(&call.origin, &revoked, &request);
         let remote = |leader: Leader| {
             let forwarded = leader.request(request.clone());
@@ -82,7 +80,6 @@ impl AccessService {
             let detail = format!("a subject has 1 to {} bytes", Record::TEXT_MAX);
             return Err(ApiError::new(Code::Malformed, detail));
         }
-        shared.await_level(LOGOUT_LEVEL, "logouts").await?;
         let local = || async move {
             let at_millis = shared.clock.millis();
             if request.until_millis > at_millis + AHEAD_MILLIS_MAX {

@@ -8,7 +8,6 @@ use tonic::{Request, Response, Status};
 use triumvir_protocol::Record;
 use triumvir_transport::Origin;
 use triumvir_wire::v1::copies_server::Copies;
-use triumvir_wire::versions::JOURNAL_LEVEL;
 use triumvir_wire::{ApiError, Code, ids, v1};
 
 use crate::api::service::cluster::{check_cluster, check_name};
@@ -52,13 +51,9 @@ impl Copies for CopiesService {
         )
         .await;
         let view = shared.view();
-        let has_level = view.feature_level >= JOURNAL_LEVEL;
-        if !has_level {
-            shared.level_wanted.notify_one();
-        }
         Ok(Response::new(v1::AnnounceResponse {
             // Raft's leader stays known at a replica that is cut off.
-            has_leader: has_level && shared.health.borrow().no_leader().is_none(),
+            has_leader: shared.health.borrow().no_leader().is_none(),
             replicas: view.directory.wire.replicas.clone(),
             revocations: shared.credentials.gate().revocations().list(),
             ..heard.ok().flatten().unwrap_or_default()

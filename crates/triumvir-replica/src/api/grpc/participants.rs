@@ -124,8 +124,6 @@ impl ParticipantsService {
             participant: ids::participant("hello.participant", hello.participant)?,
             incarnation: Incarnation(hello.incarnation),
             disk: ids::disk("hello.disk", &hello.disk)?,
-            answers_unclaimed: hello.answers_unclaimed,
-            knows_restores: hello.knows_restores,
             proves: hello.proves,
             peers: peers.collect(),
             seen: hello.seen.as_ref().map(LogMark::try_from).transpose()?,

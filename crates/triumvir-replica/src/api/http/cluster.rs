@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Serialize;
 use tokio::time::timeout;
-use triumvir_findings::{Facts, FindingView, combine};
+use triumvir_findings::{FindingView, combine};
 use triumvir_transport::Origin;
 use triumvir_wire::copies::CopiesView;
 use triumvir_wire::v1::cluster_client::ClusterClient;
@@ -38,7 +38,7 @@ pub(super) async fn describe(
     let shared = &*api.shared;
     let (own, leader) = tokio::join!(status_for(shared, &origin), ask_leader(shared, &origin));
     let answers = own.iter().chain(&leader).map(|status| ("", Ok(status)));
-    let findings = combine(&answers.collect::<Vec<_>>(), &Facts::default());
+    let findings = combine(&answers.collect::<Vec<_>>());
     let id = shared.view.borrow().cluster;
     let cluster = Cluster {
         name: shared.config.cluster.clone(),

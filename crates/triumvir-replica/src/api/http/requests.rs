@@ -28,7 +28,7 @@ pub(super) struct Begin {
     pub(super) commit_follows: bool,
 }
 
-/// Its query parameters. Earlier versions ignore them, as they do not with fields of the body.
+/// Its query parameters.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Abilities {

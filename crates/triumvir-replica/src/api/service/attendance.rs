@@ -1,7 +1,6 @@
 //! The calls by which the adapter of a database learns which outside resources are in it.
 
 use tonic::Response;
-use triumvir_wire::versions::OUTSIDE_LEVEL;
 use triumvir_wire::{ApiError, v1};
 
 use super::Service;
@@ -42,9 +41,6 @@ impl Service {
         request: v1::AttendRequest,
     ) -> Result<v1::AttendResponse, ApiError> {
         check_name(&call.origin, &request.participant)?;
-        if self.shared.view.borrow().feature_level < OUTSIDE_LEVEL {
-            return Ok(v1::AttendResponse::default());
-        }
         // Anybody who may use the database can prepare a branch under any name.
         let is_name = |name: &str| self.outside_name(&call, name).is_ok();
         let known = request.known.iter().filter(|one| is_name(&one.name));

@@ -11,8 +11,7 @@ use tonic::transport::Channel;
 use triumvir_protocol::{Confirmation, OutsideRecord, Record, TxnId, Verdict};
 use triumvir_transport::Role;
 use triumvir_wire::v1::outside_client::OutsideClient;
-use triumvir_wire::versions::OUTSIDE_LEVEL;
-use triumvir_wire::{ApiError, Code, Reason, ids, limits, v1};
+use triumvir_wire::{ApiError, Code, ids, limits, v1};
 
 use super::Service;
 use super::forward::{Call, Leader};
@@ -208,9 +207,6 @@ impl Service {
         &self,
         call: Call,
     ) -> Result<v1::ListOutsideResponse, ApiError> {
-        if self.shared.view.borrow().feature_level < OUTSIDE_LEVEL {
-            return Ok(v1::ListOutsideResponse::default());
-        }
         let local = || async move {
             let resources = self
                 .ask_outside(|reply| OutsideCall::List { reply })
@@ -284,13 +280,6 @@ impl Service {
             && let Some(caller) = call.origin.identity()
         {
             caller.check_use(name.split_once('@').map_or(name, |(before, _)| before))?;
-        }
-        if self.shared.view.borrow().feature_level < OUTSIDE_LEVEL {
-            self.shared.level_wanted.notify_one();
-            let detail = format!(
-                "outside resources need feature level {OUTSIDE_LEVEL}: all replicas must be upgraded, and answer once"
-            );
-            return Err(ApiError::new(Code::NoLeader, detail).because(Reason::FEATURE_LEVEL));
         }
         Ok(name.into())
     }

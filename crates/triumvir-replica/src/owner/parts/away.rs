@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use triumvir_protocol::{Decisions, ParticipantId, Phase, Registration, Terms, TxnId};
-use triumvir_wire::versions::CARRIED_LEVEL;
 
 use crate::Config;
 use crate::owner::context::Context;
@@ -82,17 +81,13 @@ pub(crate) fn stores(cx: &Context<'_>, carried: &[String]) -> Stores {
                 .offer(cx.decisions, cx.decisions.participant(name)?),
         ))
     };
-    // The application would repeat the reason for a missing offer, in a field that an earlier replica refuses.
-    let carried = carried
-        .iter()
-        .filter(|_| cx.decisions.feature_level() >= CARRIED_LEVEL);
     let known = cx.decisions.participants().iter();
     let identities =
         known.filter_map(|(id, known)| Some((known.name.to_string(), cx.sessions.identity(*id)?)));
     Stores {
         away: those_away(cx),
         identities: identities.collect(),
-        offers: carried.filter_map(offer).collect(),
+        offers: carried.iter().filter_map(offer).collect(),
     }
 }
 

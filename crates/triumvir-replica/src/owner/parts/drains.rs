@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use triumvir_protocol::{Decisions, ParticipantId, Record};
-use triumvir_wire::versions::DRAIN_LEVEL;
 
 use super::audit;
 use crate::owner::context::Context;
@@ -16,12 +15,12 @@ use crate::state::input::DrainCall;
 /// Callers that wait for a record of this kind, by the participant's name.
 #[derive(Default)]
 pub(crate) struct Drains {
-    waiting: HashMap<Arc<str>, Vec<oneshot::Sender<Option<bool>>>>,
+    waiting: HashMap<Arc<str>, Vec<oneshot::Sender<Option<()>>>>,
 }
 
 impl Drains {
-    /// Records that the participant `name` shall refuse new transactions, or accept them again. Replies whether that
-    /// is recorded: not so below the feature level that has brought the record. `None` if there is no such participant.
+    /// Records that the participant `name` shall refuse new transactions, or accept them again. Replies once that
+    /// is recorded, or with `None` if there is no such participant.
     pub(crate) fn on_call(&mut self, cx: &mut Context<'_>, call: DrainCall) {
         let DrainCall {
             name,
@@ -37,10 +36,6 @@ impl Drains {
             let _ = reply.send(None);
             return;
         }
-        if cx.decisions.feature_level() < DRAIN_LEVEL {
-            let _ = reply.send(Some(false));
-            return;
-        }
         let verb = if drained { "drain" } else { "resume" };
         let action = format!("at {name}: {verb}");
         if !audit::is_repeated(cx, &by, &action) {
@@ -53,7 +48,7 @@ impl Drains {
     /// The record was applied.
     pub(crate) fn on_applied(&mut self, name: &str) {
         for reply in self.waiting.remove(name).unwrap_or_default() {
-            let _ = reply.send(Some(true));
+            let _ = reply.send(Some(()));
         }
     }
 

@@ -4,7 +4,6 @@
 use triumvir_protocol::{
     AbortCause, AbortReason, Decision, Decisions, Failed, Record, RecordState, TxnId,
 };
-use triumvir_wire::versions::FAILED_LEVEL;
 use triumvir_wire::{ids, v1};
 
 use crate::observe::{causes, metrics, refusals};
@@ -86,7 +85,7 @@ impl Failures {
 
     /// Records the failures since the last call.
     pub(crate) fn record(&mut self, cx: &mut Context<'_>) {
-        if cx.leads() && cx.decisions.feature_level() >= FAILED_LEVEL {
+        if cx.leads() {
             cx.proposals.extend(self.unrecorded.drain(..));
         }
     }

@@ -60,9 +60,6 @@ impl JournalOrders {
                  for participants whose journal is in a database"
                     .to_owned(),
             ),
-            _ if copies.iter().any(|copy| !copy.takes_orders) => {
-                Err("a copy has an earlier version: upgrade it first".to_owned())
-            }
             true if !is_drained(cx, &order.participant) => Err(format!(
                 "drain it first: `triumvir participant drain {}`",
                 order.participant

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use triumvir_protocol::{
     ClusterId, Decisions, Horizon, LogMark, ParticipantId, Record, RecordState, TxnId,
 };
-use triumvir_wire::versions::LINEAGE_LEVEL;
 
 use crate::owner::context::Context;
 use crate::state::input::{Input, RegisterCall};
@@ -127,13 +126,11 @@ impl Lineage {
             .ahead
             .extract_if(.., |call| !is_ahead(cx.decisions, call));
         let mut ready: Vec<_> = reached.map(Input::Register).collect();
-        if cx.decisions.feature_level() >= LINEAGE_LEVEL {
-            if cx.decisions.cluster().is_none() && !std::mem::replace(&mut self.is_founding, true) {
-                cx.proposals
-                    .extend([Record::Found(ClusterId(rand::random()))]);
-            }
-            self.compare(cx);
+        if cx.decisions.cluster().is_none() && !std::mem::replace(&mut self.is_founding, true) {
+            cx.proposals
+                .extend([Record::Found(ClusterId(rand::random()))]);
         }
+        self.compare(cx);
         if !self.held.is_empty() && self.is_confirmed(cx) {
             ready.append(&mut self.held);
         }

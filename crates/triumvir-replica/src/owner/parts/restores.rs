@@ -11,7 +11,6 @@ use triumvir_protocol::{
     Answer, Decision, Digest, DiskId, Incarnation, LostPoll, Message, NotClosed, NotDecided,
     ParticipantId, ParticipantKind, Polled, Record, Register, Request, Terms, TxnId, close_restore,
 };
-use triumvir_wire::versions::LOSS_LEVEL;
 use triumvir_wire::{ApiError, Code, ids, v1};
 
 use super::audit::Audit;
@@ -259,10 +258,6 @@ impl Restores {
         let mut listed = poll.terms.participants.iter().copied();
         let silent = listed.find(|id| cx.sessions.is_up(*id) && !poll.answers.contains_key(id));
         match (poll.decide(cx.rules, txn, outcome), silent) {
-            // A restored cluster can record the heuristic outcome only once it has raised its level.
-            (Ok(_), _) if !poll.removed.is_empty() && cx.decisions.feature_level() < LOSS_LEVEL => {
-                Err("the cluster has only just started: try again".to_owned())
-            }
             (Ok(record), _) => Ok(Step::Propose(record)),
             (Err(_), Some(id)) => Err(self.why_silent(cx, id)),
             (Err(NotDecided::NotStuck), _) => {

@@ -1,11 +1,10 @@
 //! What the sessions do for applications that carry their votes. See docs/internals/carried-votes.md.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::time::sleep_until;
 use triumvir_protocol::{Coordinator, Decisions, ParticipantId, Voters};
 use triumvir_wire::document::carried;
-use triumvir_wire::versions::CARRIED_LEVEL;
 use triumvir_wire::{ids, v1};
 
 use super::reports::tidy;
@@ -13,9 +12,6 @@ use super::{Outgoing, Sessions};
 
 /// For so long, the requests to commit gather. Meanwhile the applications commit, and one query finds all their markers.
 const GATHER: Duration = Duration::from_millis(50);
-
-/// Within this time, each copy announces itself to a replica that has started.
-const ANNOUNCED: Duration = Duration::from_millis(3500);
 
 /// Requests for which no client waits.
 #[derive(Debug, Default)]
@@ -59,21 +55,6 @@ impl Sessions {
         }
     }
 
-    /// Tells each holder when no earlier version is left that would have to follow it.
-    pub(in crate::owner) fn permit_offers(&mut self, decisions: &Decisions) {
-        if decisions.feature_level() < CARRIED_LEVEL || self.started.elapsed() < ANNOUNCED {
-            return;
-        }
-        let waiting = self.sessions.iter_mut();
-        for (id, session) in waiting.filter(|(_, it)| it.offer.is_some() && !it.may_carry) {
-            let name = decisions.participants().get(id).map_or("", |it| &it.name);
-            let copies = self.copies.said(name, Instant::now());
-            session.may_carry =
-                !copies.is_empty() && copies.iter().all(|it| it.takes_carried_votes);
-            self.due.extend(session.may_carry.then_some(*id));
-        }
-    }
-
     /// The first of `voters` whose holder does not offer one of `locks`. A former primary can still have an earlier lock.
     pub(in crate::owner) fn void_vote(
         &self,
@@ -107,7 +88,7 @@ impl Sessions {
         let offer = session
             .offer
             .as_ref()
-            .ok_or("its adapter has a data directory, or is of an earlier version")?;
+            .ok_or("its adapter has a data directory")?;
         if offer.lock == 0 {
             return Err(tidy(&offer.why_not));
         }

@@ -1,7 +1,7 @@
 //! Turns what waits for one participant into frames.
 
 use tokio::sync::mpsc::error::TrySendError;
-use triumvir_protocol::{Horizon, ParticipantId, Request};
+use triumvir_protocol::{ParticipantId, Request};
 use triumvir_wire::{MemoryBudget, ids, limits, v1};
 
 use super::{FrameHeader, Frames, Session};
@@ -37,14 +37,12 @@ impl Session {
             unclaimed: self.unclaimed.drain(..).map(ids::txn_bytes).collect(),
             lost: std::mem::take(&mut self.lost),
             prove: std::mem::take(&mut self.prove),
-            may_carry: self.may_carry,
+            may_carry: true,
             ..v1::CoordinatorFrame::default()
         };
         let lost = header.decisions.past().bound;
         let horizon = (header.decisions.horizon(), lost);
-        // Without the bound, a participant would take lost transactions for aborted.
-        let understood = self.knows_restores || lost == Horizon::default();
-        if self.horizon != Some(horizon) && understood {
+        if self.horizon != Some(horizon) {
             self.horizon = Some(horizon);
             let notice = match header.coordinator {
                 Some(leading) => leading.horizon_notice(header.decisions, participant),

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use triumvir_protocol::{Decisions, Incarnation, ParticipantId, Record};
-use triumvir_wire::versions::JOURNAL_LEVEL;
 
 /// What the holders have told this replica.
 #[derive(Debug, Default)]
@@ -56,7 +55,7 @@ impl Journals {
         self.heard.keys().filter_map(move |participant| {
             let heard = self.heard(decisions, *participant)?;
             let is_new = decisions.journals().get(participant) < Some(&heard);
-            (is_new && decisions.feature_level() >= JOURNAL_LEVEL).then_some((*participant, heard))
+            is_new.then_some((*participant, heard))
         })
     }
 }
@@ -91,8 +90,6 @@ mod tests {
         start(&mut decisions, 0);
         journals.hear(P1, Incarnation(1), 5);
         journals.hear(P1, Incarnation(1), 4);
-        assert_eq!(journals.record(&decisions), None);
-        decisions.apply(2, Record::FeatureLevel(JOURNAL_LEVEL));
         assert_eq!(journals.record(&decisions), Some(confirmed(5)));
         assert!(journals.is_urgent(&decisions));
         decisions.apply(3, confirmed(5));

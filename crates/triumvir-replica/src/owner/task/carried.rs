@@ -1,7 +1,6 @@
 //! The commit requests of applications that carry their votes. See docs/internals/carried-votes.md.
 
 use triumvir_protocol::{ParticipantId, RecordState, Terms, TxnId};
-use triumvir_wire::versions::CARRIED_LEVEL;
 use triumvir_wire::{ApiError, Code};
 
 use super::Owner;
@@ -16,8 +15,7 @@ impl Owner {
             decisions.journals().contains_key(id)
                 && known.is_some_and(|it| &*it.kind.name == "mariadb")
         };
-        let is_possible =
-            decisions.feature_level() >= CARRIED_LEVEL && terms.participants.iter().all(takes_them);
+        let is_possible = terms.participants.iter().all(takes_them);
         let detail = "`carried` names a participant whose votes cannot be carried";
         (!is_possible).then(|| Answered::Refused(ApiError::new(Code::Malformed, detail)))
     }

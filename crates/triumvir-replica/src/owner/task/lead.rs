@@ -11,6 +11,8 @@ use triumvir_protocol::{
 };
 use triumvir_replication::{Leadership, Outcome, ReplicatedLog};
 
+use triumvir_wire::versions::FEATURE_LEVEL_MIN;
+
 use super::Owner;
 use crate::owner::proposals::{Proposed, RETRY_AFTER};
 use crate::owner::role::{Leading, Role};
@@ -150,10 +152,11 @@ impl Owner {
         }
         self.election.generation += 1;
         self.role = Role::Activating { term, nonce };
-        self.proposals.extend([Record::Activate {
-            replica: self.me,
-            nonce,
-        }]);
+        let replica = self.me;
+        self.proposals.extend([
+            Record::Activate { replica, nonce },
+            Record::FeatureLevel(FEATURE_LEVEL_MIN),
+        ]);
     }
 
     /// An activation record of this replica or of another one was applied.

@@ -342,7 +342,6 @@ impl Owner {
             self.parts.lineage.on_leader();
         }
         self.publish_membership();
-        self.sessions.permit_offers(&self.decisions);
         let journals = &self.sessions.journals;
         if self.role.epoch().is_some()
             && self.proposals.is_idle()

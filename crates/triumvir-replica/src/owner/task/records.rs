@@ -147,10 +147,7 @@ impl Owner {
             Effect::Drain(name) => self.on_drain(&name),
             Effect::Revocations => self.on_revocations(),
             Effect::FeatureLevel(level) => {
-                tracing::info!(
-                    level,
-                    "every replica supports a higher feature level: it is used from now on"
-                );
+                tracing::info!(level, "the cluster uses a higher feature level");
             }
             Effect::Founded(id) => {
                 tracing::info!(%id, "the cluster has its id");

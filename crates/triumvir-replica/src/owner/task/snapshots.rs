@@ -5,11 +5,14 @@ use tokio::sync::oneshot;
 use triumvir_protocol::sagas::Parking;
 use triumvir_replication::{NewSnapshot, Shelf};
 use triumvir_wire::stored::encode_decisions;
-use triumvir_wire::versions::{FLOW_LEVEL, SEGMENT_LEVEL};
 
 use super::Owner;
 use crate::shelf::{self, SagaShelf, SegmentRows};
 
+/// The feature levels since which waiting sagas and sealed outcomes are on the shelf. A replica can take a snapshot while it
+/// replays entries of lower levels.
+const PARKING_LEVEL: u32 = 9;
+const SEGMENT_LEVEL: u32 = 13;
 /// So many sagas are dropped from memory between two other pieces of work.
 const PARKED_AT_ONCE: usize = 1000;
 /// So many outcomes or commits are in a segment at most. With one digest for all, its row nearly fills a page of 16 KiB.
@@ -29,11 +32,10 @@ impl Owner {
         self.park(usize::MAX);
         let (shelved, written) = oneshot::channel();
         shelf::attach(&mut self.decisions, &shelf);
-        // Below these levels, an earlier version may still get this snapshot.
         if self.decisions.feature_level() >= SEGMENT_LEVEL {
             self.decisions.plan_segments();
         }
-        let parks = self.decisions.feature_level() >= FLOW_LEVEL;
+        let parks = self.decisions.feature_level() >= PARKING_LEVEL;
         let sagas = self.decisions.sagas_mut();
         let parking = if parks {
             sagas.plan_parking()

@@ -3,9 +3,9 @@
 mod jams;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use triumvir_wire::v1;
@@ -123,7 +123,7 @@ impl Turns {
 
     /// Drops the turns that are over, makes the change, and grants those that are next.
     fn change<T>(&self, change: impl FnOnce(&mut Queue, Instant) -> T) -> T {
-        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.0.lock();
         let now = Instant::now();
         queue.turns.retain(|turn| !turn.is_over(now));
         let result = change(&mut queue, now);

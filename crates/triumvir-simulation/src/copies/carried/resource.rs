@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use tokio::time::sleep;
 use triumvir_participant::{
@@ -151,7 +152,7 @@ impl Holder {
 
     /// Ends the branch of `txn`. Returns whether this holder has ended its work, or `None` if it is not carried.
     async fn end(&self, txn: TxnId, commits: bool) -> Option<bool> {
-        lock(&self.live).take(&txn)?;
+        self.live.lock().take(&txn)?;
         loop {
             match self.try_end(txn, commits).await {
                 Ok(Some(is_own)) => return Some(is_own),
@@ -164,7 +165,7 @@ impl Holder {
 #[async_trait]
 impl Carrier for Holder {
     async fn offer(&self, number: i64) -> Result<(), String> {
-        let kept = lock(&self.offered).take();
+        let kept = self.offered.lock().take();
         let connection = kept.unwrap_or_else(|| self.server.connect(self.node));
         let (session, term) = (connection.session, self.term);
         let take = move |server: &Server| {
@@ -182,7 +183,7 @@ impl Carrier for Holder {
         };
         let taken = self.ask_on(&connection, Statement::Other, take).await;
         taken.map_err(|error| error.to_string())?;
-        *lock(&self.offered) = Some(connection);
+        *self.offered.lock() = Some(connection);
         Ok(())
     }
 
@@ -225,7 +226,7 @@ impl Carrier for Holder {
         if !self.stop(txn, session).await? {
             return Ok(Taken::Busy);
         }
-        lock(&self.live).insert(txn);
+        self.live.lock().insert(txn);
         let note = Write::note(txn, NOTE.to_vec());
         Ok(Taken::Found(Fate::Prepared, Some(Box::new(note))))
     }
@@ -283,7 +284,7 @@ impl Resource for Carrying {
     }
 
     async fn has_committed(&self, txn: TxnId) -> Result<Option<bool>, ResourceError> {
-        if !lock(&self.holder.live).contains(&txn) {
+        if !self.holder.live.lock().contains(&txn) {
             return self.usual.has_committed(txn).await;
         }
         let read = move |server: &Server| Some(server.lock().carried.committed.contains(&txn));
@@ -295,7 +296,7 @@ impl Resource for Carrying {
         for one in live {
             let note = self.journal.note(one.branch.txn);
             match note.map_err(ResourceError::new)?.as_deref() {
-                Some(NOTE) => _ = lock(&self.holder.live).insert(one.branch.txn),
+                Some(NOTE) => _ = self.holder.live.lock().insert(one.branch.txn),
                 _ => usual.push(one),
             }
         }
@@ -333,8 +334,4 @@ impl Resource for Carrying {
     async fn release(&self, txn: TxnId) -> Result<Option<Write>, ResourceError> {
         self.usual.release(txn).await
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -59,7 +59,7 @@ impl Tables {
     }
 
     /// What is wrong between the tables.
-    pub(crate) fn faults(&self, replica: &Replica) -> Vec<Failure> {
+    pub(crate) fn faults(&self) -> Vec<Failure> {
         let is_database = |name: &&String| self.database.contains_key(*name);
         let unknown = self
             .outbox
@@ -74,10 +74,7 @@ impl Tables {
                 "[database.{name}] and [participant.{name}] have the same name"
             ))
         });
-        unknown
-            .chain(twice)
-            .chain(database::check_ports(replica, &self.database).err())
-            .collect()
+        unknown.chain(twice).collect()
     }
 }
 
@@ -114,7 +111,7 @@ impl Host {
     }
 
     fn reading(&self, file: Option<PathBuf>, tables: &Tables) -> Result<Reading, Failure> {
-        if let Some(failure) = tables.faults(&self.replica).into_iter().next() {
+        if let Some(failure) = tables.faults().into_iter().next() {
             return Err(failure);
         }
         if !tables.database.is_empty() || !tables.participant.is_empty() {

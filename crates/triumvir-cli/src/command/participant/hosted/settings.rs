@@ -22,7 +22,6 @@ const fn key(path: &'static str, kind: Kind, value: &'static str, help: &'static
 pub(crate) const KEYS: &[Key] = &[
     key("database", Kind::Databases, "NAME=URL", "A database that takes part as the participant NAME: postgres://ROLE@HOST/DATABASE, mysql://USER@HOST/DATABASE, or file:PATH of a file with the URL. Repeat it for each database, and give all replicas the same ones [variables: TRIUMVIR_DATABASE_NAME]"),
     key("outbox", Kind::Lists, "NAME=LIST", "Relay the rows of the table triumvir_outbox in the database NAME to these destinations, such as orders=events,saga.order. Each is the name of a broker's participant, or saga.KIND. Repeat it for each database, or separate them by semicolons"),
-    key("adapters.tls", Kind::Path, "DIR", "The directory that has participant-NAME, for each database with a certificate of its own [default: that of --tls, or the one above it]"),
     key("adapters.allow_sql", Kind::Switch, "BOOL", "PostgreSQL: run the SQL statements that commit requests contain"),
     key("adapters.allow_mysql_sql", Kind::Switch, "BOOL", "The same for MariaDB and MySQL. In the table of one database, the key is allow_sql"),
     key("adapters.connections", Kind::Number, "N", "The size of each pool of connections to a database"),
@@ -44,7 +43,6 @@ pub(crate) const KEYS: &[Key] = &[
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Adapters {
-    pub(super) tls: Option<PathBuf>,
     pub(super) allow_sql: bool,
     pub(super) allow_mysql_sql: bool,
     pub(super) connections: usize,
@@ -65,9 +63,7 @@ impl Default for Adapters {
     fn default() -> Self {
         let database = PostgresConfig::default();
         Self {
-            tls: None,
             allow_sql: database.allow_sql,
-            // Released programs rely on this.
             allow_mysql_sql: true,
             connections: database.connections,
             call_timeout: database.call_timeout,
@@ -103,8 +99,6 @@ impl Adapters {
 pub(crate) struct Database {
     url: Option<String>,
     pub(super) url_file: Option<PathBuf>,
-    pub(super) port: Option<u16>,
-    pub(super) tls: Option<PathBuf>,
     allow_sql: Option<bool>,
     connections: Option<usize>,
     #[serde(with = "humantime_serde")]
@@ -154,7 +148,6 @@ impl Database {
             timers[name] = time.as_str().into();
         }
         let own = Adapters {
-            tls: self.tls.clone().or_else(|| defaults.tls.clone()),
             allow_sql: self.allow_sql.unwrap_or(defaults.allow_sql),
             allow_mysql_sql: self.allow_sql.unwrap_or(defaults.allow_mysql_sql),
             connections: self.connections.unwrap_or(defaults.connections),

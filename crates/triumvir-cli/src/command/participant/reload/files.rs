@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// The URL for the value of a setting: itself, or the content of the file after `file:`.
 ///
@@ -25,7 +26,7 @@ pub(crate) fn file_of(setting: &str) -> Option<&Path> {
 pub(crate) fn url_in(file: &Path) -> Result<String, String> {
     // A pipe can be read only once.
     static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
-    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pipes = PIPES.lock();
     if let Some(url) = pipes.get(file) {
         return Ok(url.clone());
     }

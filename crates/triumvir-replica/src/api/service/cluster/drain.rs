@@ -2,7 +2,6 @@
 
 use tonic::Response;
 use triumvir_wire::v1::cluster_client::ClusterClient;
-use triumvir_wire::versions::DRAIN_LEVEL;
 use triumvir_wire::{ApiError, Code, v1};
 
 use crate::api::service::forward::{Call, Leader};
@@ -22,8 +21,6 @@ pub(crate) async fn drain_participant(
     let (request, by) = (&request, call.origin.clone());
     let by = &by;
     let local = || async move {
-        // A new cluster is about to raise its level. If it does not, the owner answers that nothing is recorded.
-        let _ = shared.await_level(DRAIN_LEVEL, "drains").await;
         let drain = |reply| {
             Input::DrainParticipant(DrainCall {
                 name: request.name.as_str().into(),
@@ -34,7 +31,7 @@ pub(crate) async fn drain_participant(
         };
         let answered = shared.ask(drain).await?;
         let unknown = || ApiError::new(Code::UnknownParticipant, format!("{:?}", request.name));
-        let response = |recorded| v1::DrainParticipantResponse { recorded };
+        let response = |()| v1::DrainParticipantResponse { recorded: true };
         Some(answered.map(response).ok_or_else(unknown))
     };
     let remote = |leader: Leader| async move {

@@ -3,7 +3,6 @@
 use tonic::Response;
 use triumvir_protocol::Record;
 use triumvir_wire::v1::cluster_client::ClusterClient;
-use triumvir_wire::versions::LOSS_LEVEL;
 use triumvir_wire::{ApiError, Code, WireError, v1};
 
 use crate::api::service::cluster::check_name;
@@ -36,9 +35,6 @@ pub(crate) async fn report(
     record
         .check()
         .map_err(|error| ApiError::new(Code::Malformed, error.to_string()))?;
-    if shared.view.borrow().feature_level < LOSS_LEVEL {
-        return Ok(v1::ReportLossResponse { recorded: false });
-    }
     let by = call.origin.uri().to_owned();
     let (request, name, record, by, action) = (&request, &name, &record, &by, &action);
     let local = || async move {

@@ -7,7 +7,7 @@ use triumvir_protocol::{
     Incarnation, LogMark, ParticipantId, Record, Register, RegistrationRefused,
 };
 use triumvir_wire::v1::participants_client::ParticipantsClient;
-use triumvir_wire::versions::{JOURNAL_LEVEL, Versions};
+use triumvir_wire::versions::Versions;
 use triumvir_wire::{ApiError, Code, ids, limits, v1};
 
 use crate::api::service::cluster::{check_cluster, check_name};
@@ -30,12 +30,6 @@ pub(crate) async fn register(
     let newest = newest.map(|txn| ids::txn("newest", txn)).transpose()?;
     let seen = request.seen.as_ref().map(LogMark::try_from).transpose()?;
     let in_database = request.journal_number.is_some();
-    if in_database && shared.view.borrow().feature_level < JOURNAL_LEVEL {
-        let detail = format!(
-            "a journal in a database needs feature level {JOURNAL_LEVEL}: all replicas must be upgraded, and answer once"
-        );
-        return Err(ApiError::new(Code::NoLeader, detail));
-    }
     // While a running process repeats its registration, its sessions may tell a higher number.
     let journal_number = newest.and(request.journal_number);
     let by: Arc<str> = call.origin.uri().into();

@@ -42,8 +42,9 @@ impl Service {
         };
         // The only replica leads soon after its start. If it has stopped instead, the call below says so.
         let mut view = self.shared.view.clone();
-        let _ = view.wait_for(|view| view.leading.is_some()).await.is_ok();
-        self.await_level(feature_level_max(), "tests").await?;
+        let is_ready = view
+            .wait_for(|view| view.leading.is_some() && view.feature_level == feature_level_max());
+        let _ = is_ready.await.is_ok();
         let call = |reply| {
             SagaCall::AdvanceClock(ClockCall {
                 left: request.advance_millis,

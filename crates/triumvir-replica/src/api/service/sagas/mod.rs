@@ -17,7 +17,6 @@ use triumvir_protocol::sagas::{SagaName, SagaRecord};
 use triumvir_transport::Role;
 use triumvir_wire::sagas::{self, WAIT_MAX};
 use triumvir_wire::v1::sagas_client::SagasClient;
-use triumvir_wire::versions::{DEPLOY_LEVEL, FLOW_LEVEL, PLAN_LEVEL, SAGA_LEVEL};
 use triumvir_wire::{ApiError, Code, ids, limits, v1};
 
 use crate::api::service::Service;
@@ -115,9 +114,6 @@ impl Service {
                 SagaRecord::Retry(name.clone()),
             ),
             Some(skip) => {
-                if skip.repeats > 0 || skip.goto.is_some() {
-                    self.await_level(FLOW_LEVEL, "loops and branches").await?;
-                }
                 let what = if skip.undo {
                     "the compensation of"
                 } else {
@@ -152,7 +148,6 @@ impl Service {
         draw_id(&mut request.id);
         let name = sagas::name(&request.name)?;
         let because = sagas::because("to terminate a saga", &request.because)?;
-        self.await_level(PLAN_LEVEL, "terminations").await?;
         let audit = Some(action(&call, format!("terminate saga {name}: {because}")));
         let record = SagaRecord::Terminate(name.clone(), because);
         self.change(
@@ -166,7 +161,6 @@ impl Service {
     pub(crate) async fn move_saga(&self, call: Call, request: v1::MoveSagaRequest) -> Described {
         let name = sagas::name(&request.name)?;
         let because = sagas::because("to move a saga", &request.because)?;
-        self.await_level(DEPLOY_LEVEL, "moves").await?;
         let audit = action(&call, format!("move saga {name}: {because}"));
         let change = Change::new(name.clone(), SagaRecord::Move(name), Some(audit));
         self.change(call, change, forward!(r#move, request.clone()))
@@ -176,7 +170,6 @@ impl Service {
     pub(crate) async fn erase_saga(&self, call: Call, request: v1::EraseSagaRequest) -> Described {
         let name = sagas::name(&request.name)?;
         let because = sagas::because("to erase a saga", &request.because)?;
-        self.await_level(DEPLOY_LEVEL, "erasures").await?;
         // The key may be the very data that is to go.
         let audit = action(&call, format!("erase saga {}/…: {because}", name.kind()));
         let change = Change::new(name.clone(), SagaRecord::Erase(name), Some(audit));
@@ -196,7 +189,6 @@ impl Service {
         if request.forget {
             call.origin.check_may_change("withdraw plans")?;
         }
-        self.await_level(PLAN_LEVEL, "declared plans").await?;
         let text = format!("forget the plans of the sagas {kind} whose workers are gone");
         let forget = request.forget.then(|| action(&call, text));
         let local = || self.ask_sagas(|reply| SagaCall::Plans(kind.clone(), forget.clone(), reply));
@@ -213,7 +205,6 @@ impl Service {
     where
         R: Future<Output = Result<v1::SagaDescription, Status>>,
     {
-        self.await_saga_level().await?;
         let local = || self.ask_sagas(|reply| SagaCall::Change(change.clone(), reply));
         call.at_leader(&self.shared, local, remote).await
     }
@@ -224,7 +215,6 @@ impl Service {
         request: v1::DescribeSagaRequest,
     ) -> Described {
         let name = permitted(&call, &request.name)?;
-        self.await_saga_level().await?;
         let until = end_of_wait(&call, request.wait_millis);
         let local = || self.ask_sagas(|reply| SagaCall::Describe(name.clone(), until, reply));
         let rest = || v1::DescribeSagaRequest {
@@ -259,20 +249,8 @@ impl Service {
                 "with `newest`, `after` needs `after_millis`",
             ));
         }
-        if is_client || request.newest || !request.prefix.is_empty() {
-            self.await_level(DEPLOY_LEVEL, "searches").await?;
-        }
         let local = || self.list_here(request.clone());
-        let forward = forward!(list, request.clone());
-        let remote = |leader| async {
-            match forward(leader).await {
-                // A leader of an earlier version.
-                Err(_) if self.shared.view.borrow().feature_level < SAGA_LEVEL => {
-                    Ok(v1::ListSagasResponse::default())
-                }
-                answer => answer,
-            }
-        };
+        let remote = forward!(list, request.clone());
         let mut found = call.at_leader(&self.shared, local, remote).await?;
         found
             .kinds
@@ -326,14 +304,6 @@ impl Service {
             answer = answer => answer,
             () = self.shared.shutdown.draining() => Err(Code::Draining.into()),
         }
-    }
-
-    pub(super) async fn await_saga_level(&self) -> Result<(), ApiError> {
-        self.await_level(SAGA_LEVEL, "sagas").await
-    }
-
-    pub(super) async fn await_level(&self, level: u32, what: &str) -> Result<(), ApiError> {
-        self.shared.await_level(level, what).await
     }
 }
 

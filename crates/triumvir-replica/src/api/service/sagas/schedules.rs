@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use tonic::{Response, Status};
 use triumvir_protocol::sagas::{SagaRecord, Schedule};
-use triumvir_wire::versions::{DEPLOY_LEVEL, FLOW_LEVEL};
 use triumvir_wire::{ApiError, Code, sagas, v1};
 
 use super::{action, forward, is_operator};
@@ -37,10 +36,6 @@ impl Service {
             return Err(malformed(
                 "the limit on catching up is a second at least".into(),
             ));
-        }
-        if overlap.is_some() || catch_up.is_some() {
-            self.await_level(DEPLOY_LEVEL, "the policies of schedules")
-                .await?;
         }
         let schedule = Schedule {
             cron: request.cron.trim().into(),
@@ -78,7 +73,6 @@ impl Service {
 
     pub(crate) async fn set_pause(&self, call: Call, request: v1::PauseScheduleRequest) -> Listed {
         let name = sagas::schedule_name(&request.name)?;
-        self.await_level(DEPLOY_LEVEL, "pauses").await?;
         let verb = if request.paused { "pause" } else { "resume" };
         let audit =
             is_operator(&call).then(|| action(&call, format!("{verb} the schedule {name}")));
@@ -124,7 +118,6 @@ impl Service {
         R: Future<Output = Result<v1::SagaSchedulesResponse, Status>>,
     {
         permit(&call.origin, "saga", &kind)?;
-        self.await_level(FLOW_LEVEL, "schedules").await?;
         let local =
             || self.ask_sagas(|reply| SagaCall::Schedules(kind.clone(), change.clone(), reply));
         call.at_leader(&self.shared, local, remote).await

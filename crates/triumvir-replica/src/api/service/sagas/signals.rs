@@ -2,7 +2,6 @@
 
 use tonic::Response;
 use triumvir_protocol::sagas::{Binding, SagaRecord, Signal};
-use triumvir_wire::versions::FLOW_LEVEL;
 use triumvir_wire::{ApiError, ids, sagas, v1};
 
 use super::{Described, action, draw_id, forward, is_operator, permitted};
@@ -31,14 +30,7 @@ impl Service {
             id,
             ..Default::default()
         };
-        let mut change = self.check_signal(&call, &sent)?;
-        self.await_saga_level().await?;
-        if self.shared.view.borrow().feature_level < FLOW_LEVEL
-            && let SagaRecord::Send { name, signal, .. } = change.record.clone()
-        {
-            let (wait, value) = (signal.name, signal.value);
-            change.record = SagaRecord::Signal { name, wait, value };
-        }
+        let change = self.check_signal(&call, &sent)?;
         self.change(call, change, forward!(signal, request.clone()))
             .await
     }
@@ -50,11 +42,6 @@ impl Service {
     ) -> Described {
         draw_id(&mut request.id);
         let change = self.check_signal(&call, &request)?;
-        self.await_level(
-            FLOW_LEVEL,
-            "signals in transactions, and those that start their saga,",
-        )
-        .await?;
         self.change(call, change, forward!(send, request.clone()))
             .await
     }

@@ -6,15 +6,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Response;
 use triumvir_protocol::TxnId;
-use triumvir_protocol::sagas::{Claimant, Progress, Release, Then};
+use triumvir_protocol::sagas::{Claimant, Progress};
 use triumvir_wire::sagas::{self, Worker};
-use triumvir_wire::versions::{AHEAD_LEVEL, FLOW_LEVEL, PLAN_LEVEL};
 use triumvir_wire::{ApiError, Code, Reason, ids, v1};
 
 use super::{end_of_wait, forward, millis_until};
 use crate::api::service::Service;
 use crate::api::service::forward::{Call, Leader};
-use crate::state::commit::{Passed, StepResult};
+use crate::state::commit::StepResult;
 use crate::state::sagas::{Answer, ReleaseCall, SagaCall, Wanted, WorkerCall, permit};
 
 /// For how long the answer to a commit waits for the next step, which is normally applied in the same round.
@@ -43,24 +42,11 @@ impl CheckedClaim {
 }
 
 impl Service {
-    async fn check_claim(
-        &self,
-        call: &Call,
-        request: &v1::ClaimRequest,
-    ) -> Result<CheckedClaim, ApiError> {
+    fn check_claim(call: &Call, request: &v1::ClaimRequest) -> Result<CheckedClaim, ApiError> {
         let (worker, by) = (Worker::try_from(request)?, sagas::claimant(request)?);
         permit(&call.origin, "worker", &worker.kind)?;
-        self.await_saga_level().await?;
-        if worker.needs_plan_level() {
-            self.await_level(PLAN_LEVEL, "versions, retry policies and local steps")
-                .await?;
-        }
         if let Some(kind) = &worker.plan.history {
             permit(&call.origin, "saga", kind)?;
-        }
-        if worker.needs_flow_level() {
-            self.await_level(FLOW_LEVEL, "queued signals, children, limits and histories")
-                .await?;
         }
         let nonce = match request.claim.as_str() {
             _ if call.is_forwarded() => request.nonce,
@@ -81,14 +67,6 @@ impl Service {
             .await
     }
 
-    async fn check_passed(&self, wire: Option<&v1::SagaPassed>) -> Result<Passed, ApiError> {
-        let passed = sagas::passed(wire)?;
-        if passed.is_some() {
-            self.await_level(AHEAD_LEVEL, "runs").await?;
-        }
-        Ok(passed)
-    }
-
     pub(crate) async fn start_and_claim(
         &self,
         call: Call,
@@ -99,17 +77,13 @@ impl Service {
             self.check_start(&call, &start)?,
             request.claim.get_or_insert_default(),
         );
-        let claim = self.check_claim(&call, asked).await?;
+        let claim = Self::check_claim(&call, asked)?;
         asked.nonce = claim.nonce;
         if *change.name.kind() != *claim.worker.kind {
             return Err(ApiError::new(
                 Code::Malformed,
                 "the claim is for another kind of sagas",
             ));
-        }
-        if self.shared.view.borrow().feature_level < AHEAD_LEVEL {
-            let saga = Some(self.start_saga(call, start).await?);
-            return Ok(v1::StartAndClaimResponse { saga, next: None });
         }
         let local = || async {
             let (claimed, next) = tokio::sync::oneshot::channel();
@@ -138,7 +112,7 @@ impl Service {
         call: Call,
         request: v1::ClaimRequest,
     ) -> Result<v1::ClaimResponse, ApiError> {
-        let claim = self.check_claim(&call, &request).await?;
+        let claim = Self::check_claim(&call, &request)?;
         let until = end_of_wait(&call, request.wait_millis);
         let local = || self.claim_here(&claim, Wanted::Any, until);
         let rest = || v1::ClaimRequest {
@@ -206,8 +180,7 @@ impl Service {
         let progress = progress
             .transpose()?
             .map(|value| Progress { value, number });
-        self.await_level(FLOW_LEVEL, "heartbeats").await?;
-        let passed = self.check_passed(request.passed.as_ref()).await?;
+        let passed = sagas::passed(request.passed.as_ref())?;
         let local = || {
             self.ask_sagas(|reply| match passed.clone() {
                 Some(results) => SagaCall::Passed(kind.clone(), txn, results, reply),
@@ -226,16 +199,11 @@ impl Service {
         let value = sagas::value("result", &request.result)
             .map_err(|failure| ApiError::from(failure).because(Reason::BAD_RESULT))?;
         let (commit, outside) = self.check_outside(&call, request.request, &request.outside)?;
-        self.await_saga_level().await?;
         let then = sagas::then(request.then.as_ref())?;
         for (child, _) in &then.children {
             permit(&call.origin, "saga", child.kind())?;
         }
-        if then != Then::default() {
-            self.await_level(FLOW_LEVEL, "branches, timers and children")
-                .await?;
-        }
-        let passed = self.check_passed(request.passed.as_ref()).await?;
+        let passed = sagas::passed(request.passed.as_ref())?;
         self.commit_with(
             call,
             commit,
@@ -256,10 +224,10 @@ impl Service {
     ) -> Result<v1::AdvanceResponse, ApiError> {
         let commit = request.commit.clone().unwrap_or_default();
         let next = request.next.get_or_insert_default();
-        let claim = self.check_claim(&call, next).await?;
+        let claim = Self::check_claim(&call, next)?;
         next.nonce = claim.nonce;
         // The saga of outside resources moves only after their confirmations, which follow this answer.
-        if !commit.outside.is_empty() || self.shared.view.borrow().feature_level < PLAN_LEVEL {
+        if !commit.outside.is_empty() {
             let commit = Some(self.commit_step(call, commit).await?);
             return Ok(v1::AdvanceResponse { commit, next: None });
         }
@@ -304,11 +272,7 @@ impl Service {
             self.txn(&abort.txn)?,
             &sagas::release(request.release.clone())?,
         );
-        self.await_saga_level().await?;
-        if matches!(how, Release::Later(..)) {
-            self.await_level(FLOW_LEVEL, "later attempts").await?;
-        }
-        let passed = self.check_passed(request.passed.as_ref()).await?;
+        let passed = sagas::passed(request.passed.as_ref())?;
         let release = |reply| {
             SagaCall::Release(ReleaseCall {
                 txn,

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use triumvir_protocol::sagas::{Progress, Refusal, Release, SagaRecord, Then};
 use triumvir_protocol::{Decision, RecordState, Reply, TxnId};
 use triumvir_transport::Origin;
-use triumvir_wire::versions::FIELDS_LEVEL;
-use triumvir_wire::{ApiError, Code, released, v1};
+use triumvir_wire::{ApiError, Code, v1};
 
-use super::{AbortNotices, Proposed, Sagas, WAITERS_MAX, has_plan_level, refusals};
+use super::{AbortNotices, Proposed, Sagas, WAITERS_MAX, refusals};
 use crate::owner::context::Context;
 use crate::state::commit::{Commit, StepResult};
 use crate::state::input::{Answered, Parts};
@@ -16,17 +15,7 @@ use crate::state::sagas::{Answer, ReleaseCall, permit};
 
 impl Sagas {
     pub(super) fn on_release(&mut self, cx: &mut Context<'_>, call: ReleaseCall) {
-        let how = match call.how {
-            Release::TookEffect(why) if !has_fields_level(cx) => {
-                Release::Fatal(released::took_effect(&why))
-            }
-            how => how,
-        };
-        let record = match how {
-            how if has_plan_level(cx) => SagaRecord::Release(call.txn, how, call.traceback),
-            Release::Fatal(why) => SagaRecord::Release(call.txn, Release::Stuck(why), None),
-            how => SagaRecord::Release(call.txn, how, None),
-        };
+        let record = SagaRecord::Release(call.txn, call.how, call.traceback);
         self.propose_passed(cx, call.txn, call.passed);
         self.propose(cx, record, Proposed::Release(call.reply));
     }
@@ -135,14 +124,11 @@ impl Sagas {
         &mut self,
         cx: &mut Context<'_>,
         (kind, txn): (&str, TxnId),
-        mut progress: Option<Progress>,
+        progress: Option<Progress>,
         reply: Answer<v1::HeartbeatResponse>,
     ) {
         if !self.leases.renew(cx, kind, vec![txn]).is_empty() {
             return drop(reply.send(Ok(beaten(cx, None))));
-        }
-        if let Some(progress) = progress.as_mut().filter(|_| !has_fields_level(cx)) {
-            progress.number = 0;
         }
         self.propose(
             cx,
@@ -189,10 +175,6 @@ pub(super) fn tell_databases(cx: &mut Context<'_>, notices: &mut AbortNotices, t
     let all = cx.decisions.participants().iter();
     let databases = all.filter(|(_, known)| known.is_current() && !known.kind.prepare.is_empty());
     notices.on_call(cx, txn, databases.map(|(id, _)| *id).collect());
-}
-
-fn has_fields_level(cx: &Context<'_>) -> bool {
-    cx.decisions.feature_level() >= FIELDS_LEVEL
 }
 
 /// Answers a commit without parts by what the log says now, unless `checked` has what was wrong with it when it came.

@@ -23,7 +23,6 @@ use std::sync::Arc;
 
 use triumvir_protocol::sagas::{Refusal, Release, SagaName, SagaRecord, StepKind, Tags};
 use triumvir_protocol::{AbortCause, Record, TxnId};
-use triumvir_wire::versions::PLAN_LEVEL;
 use triumvir_wire::{ApiError, sagas, v1};
 
 use self::ends::{admit_late, answer_result, beaten, tell_databases};
@@ -188,9 +187,10 @@ impl Sagas {
         if let (SagaRecord::Terminate(..), Some(attempt)) = (&record, out) {
             tell_databases(cx, notices, attempt.binding.txn);
         }
-        let record = match cx.rules.deploys && tags != Tags::default() {
-            true => SagaRecord::Tagged(tags, record.into()),
-            false => record,
+        let record = if tags == Tags::default() {
+            record
+        } else {
+            SagaRecord::Tagged(tags, record.into())
         };
         let record = audited(cx, record, audit);
         self.propose(cx, record, Proposed::Change(name, txn, reply));
@@ -248,9 +248,7 @@ impl Sagas {
         worker: &sagas::Worker,
         name: &Arc<str>,
     ) -> Result<(), ApiError> {
-        if has_plan_level(cx)
-            && let Some((key, record)) = self.plans.on_claim(cx, worker, name)?
-        {
+        if let Some((key, record)) = self.plans.on_claim(cx, worker, name)? {
             self.propose_plan(cx, key, record, None);
         }
         Ok(())
@@ -360,9 +358,8 @@ impl Sagas {
             let (sagas, now) = (cx.decisions.sagas(), cx.clock.saga_millis());
             // Old sagas are forgotten in batches, a minute late.
             let late = now.saturating_sub(60_000);
-            let is_due = sagas.has_due(now)
-                || sagas.has_expired(late)
-                || cx.rules.deploys && sagas.has_expired_whole(late);
+            let is_due =
+                sagas.has_due(now) || sagas.has_expired(late) || sagas.has_expired_whole(late);
             if is_due && self.ticking == 0 {
                 self.tick(cx);
             }
@@ -441,22 +438,14 @@ impl Sagas {
     }
 }
 
-fn has_plan_level(cx: &Context<'_>) -> bool {
-    cx.decisions.feature_level() >= PLAN_LEVEL
-}
-
-/// Adds an operator's action to its record. Below [`PLAN_LEVEL`], the audit log has it whether or not it is accepted.
-fn audited(cx: &mut Context<'_>, record: SagaRecord, action: Option<Action>) -> SagaRecord {
+/// Adds an operator's action to its record.
+fn audited(cx: &Context<'_>, record: SagaRecord, action: Option<Action>) -> SagaRecord {
     match action.filter(|one| !audit::is_repeated(cx, &one.by, &one.action)) {
         None => record,
-        Some(Action { by, action }) if has_plan_level(cx) => SagaRecord::Audited {
+        Some(Action { by, action }) => SagaRecord::Audited {
             by,
             action,
             record: record.into(),
         },
-        Some(Action { by, action }) => {
-            audit::record_action(cx, &by, &action);
-            record
-        }
     }
 }

@@ -6,7 +6,6 @@ use triumvir_protocol::sagas::{
     Deployed, Fit, Need, Offer, Plan, SagaName, Step, StepKind, Task, list_of,
 };
 use triumvir_wire::sagas::{StepCode, Worker};
-use triumvir_wire::versions::AHEAD_LEVEL;
 
 use super::plans::Plans;
 use super::quarantine::Risk;
@@ -18,7 +17,7 @@ pub(super) struct Found {
     pub(super) offer: Offer,
     /// The step that it may get.
     pub(super) code: Option<(Arc<str>, StepCode)>,
-    pub(super) deployed: Option<Deployed>,
+    pub(super) deployed: Deployed,
     /// See [`Worker::ahead`].
     pub(super) ahead: u32,
     pub(super) risk: Option<Risk>,
@@ -66,17 +65,15 @@ pub(super) fn find(
         1 if !is_last() => Some(Risk::Lost),
         _ => Some(Risk::Suspect),
     };
-    let may_run_ahead =
-        cx.decisions.feature_level() >= AHEAD_LEVEL && matches!(deployed, Deployed::Same(_));
+    let may_run_ahead = matches!(deployed, Deployed::Same(_));
     let ahead = code
         .as_ref()
         .filter(|_| may_run_ahead)
         .map_or(0, |(_, code)| {
             worker.ahead(declared.listed(cx.rules, plan), *code)
         });
-    let (name, deployed) = (name.clone(), cx.rules.deploys.then_some(deployed));
     Some(Found {
-        name,
+        name: name.clone(),
         offer,
         code,
         deployed,
@@ -100,7 +97,7 @@ pub(super) fn has_code(plan: &Plan, need: &Need) -> bool {
 /// How they can serve the sagas with this need.
 pub(super) fn fit(cx: &Context<'_>, kind: &str, plan: &Plan, need: &Need) -> Option<Fit> {
     let sagas = cx.decisions.sagas();
-    match need.place.as_ref().filter(|_| cx.rules.deploys) {
+    match &need.place {
         _ if !has_code(plan, need) => None,
         Some(place) => {
             let known = (sagas.declared_for(kind), sagas.trails_for(kind));

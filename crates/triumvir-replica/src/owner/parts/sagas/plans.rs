@@ -11,14 +11,14 @@ use triumvir_protocol::sagas::{
 use triumvir_wire::sagas::{Worker, objection};
 use triumvir_wire::{ApiError, Code, v1};
 
-use super::{has_plan_level, offers};
+use super::offers;
 use crate::owner::context::Context;
 
 /// A plan whose workers have been silent for so long has none.
 const GONE: Duration = Duration::from_secs(2);
 /// How long such a plan still counts if it has run beside another one: its workers may only be restarting.
 const RESTARTS: Duration = Duration::from_secs(30);
-/// The same from feature level 12 on, where no saga can mix the two. New sagas wait so long for a canary that is withdrawn.
+/// The same if no saga can mix the two. New sagas wait so long for a canary that is withdrawn.
 const WITHDRAWN: Duration = Duration::from_secs(5);
 /// How long the workers of a plan get to find a new leader.
 const RECONNECTS: Duration = Duration::from_secs(10);
@@ -166,14 +166,13 @@ impl Plans {
         let calm = kinds.filter(|(kind, _)| changing.iter().all(|key| key.0 != **kind));
         let due = calm.filter_map(|(kind, declared)| {
             let mut plans = declared.0.keys();
-            plans.find_map(|plan| self.review(cx.rules.deploys, kind, declared, plan))
+            plans.find_map(|plan| self.review(kind, declared, plan))
         });
         due.collect()
     }
 
     fn review(
         &self,
-        deploys: bool,
         kind: &Arc<str>,
         declared: &Declared,
         plan: &Arc<Plan>,
@@ -185,7 +184,7 @@ impl Plans {
         let is_service = |other: &Arc<Plan>| {
             [plan.version, other.version] == [0, 0]
                 && are_apart(plan, other)
-                && !(deploys && have_same_kinds(plan, other))
+                && !have_same_kinds(plan, other)
         };
         if !lasts && met().any(is_service) {
             return Some(declare(key, true));
@@ -194,22 +193,19 @@ impl Plans {
         let is_current = !declared.is_outdated(plan);
         let replaces = |new: &Arc<Plan>| {
             let has_all = new.version == plan.version && declared.skipped(new, plan).is_none();
-            !new.is_of_other_service(plan)
-                && (has_all || deploys && !new.steps.is_empty() && !is_service(new))
+            !new.is_of_other_service(plan) && (has_all || !new.steps.is_empty() && !is_service(new))
         };
         let is_rolled_back =
             || is_current && running().any(|old| old.version < plan.version && replaces(old));
         let is_needed = is_current && !running().any(replaces)
-            || self.keeps_retired(kind, declared, plan) && !(deploys && is_rolled_back());
+            || self.keeps_retired(kind, declared, plan) && !is_rolled_back();
         let patience = if lasts && is_needed {
             return None;
         } else if running().next().is_none() {
             UNUSED
         } else if self.seen(kind, plan).is_some() && met().next().is_none() {
             GONE
-        } else if deploys
-            && running().any(|other| plan.version != other.version || !are_apart(plan, other))
-        {
+        } else if running().any(|other| plan.version != other.version || !are_apart(plan, other)) {
             self.seen(kind, plan).map_or(RECONNECTS, |_| WITHDRAWN)
         } else {
             RESTARTS
@@ -262,7 +258,6 @@ impl Plans {
     /// Whether no worker that runs can serve the sagas with this need.
     pub(super) fn is_unserved(&self, cx: &Context<'_>, kind: &Arc<str>, need: &Need) -> bool {
         need.task.is_some()
-            && has_plan_level(cx)
             && !self.any(cx, kind, |plan| offers::fit(cx, kind, plan, need).is_some())
     }
 

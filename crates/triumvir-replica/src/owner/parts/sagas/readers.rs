@@ -100,7 +100,7 @@ pub(super) fn explained(
     let kind = name.kind().into();
     if let Some(step) = saga
         .current()
-        .filter(|_| saga.stuck.is_some() && !saga.path.back && !saga.restored && cx.rules.deploys)
+        .filter(|_| saga.stuck.is_some() && !saga.path.back && !saga.restored)
     {
         let is_other =
             |plan: &Plan| !plan.is_shared() && list_of(&plan.steps) != list_of(saga.steps());

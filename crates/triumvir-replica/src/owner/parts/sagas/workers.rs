@@ -13,7 +13,7 @@ use super::offers::{Found, find};
 use super::plans::{Plans, why_not};
 use super::quarantine::Quarantine;
 use super::throttle::Throttle;
-use super::{WAITERS_MAX, has_plan_level, losses};
+use super::{WAITERS_MAX, losses};
 use crate::owner::context::Context;
 use crate::state::sagas::{Wanted, WorkerCall};
 
@@ -222,9 +222,9 @@ impl Workers {
             txn,
             offer: found.offer,
             timeout: code.map_or(TIMEOUT_DEFAULT, |code| code.timeout),
-            by: has_plan_level(cx).then(|| Claimant {
+            by: Some(Claimant {
                 policy: code.map(|code| code.policy).unwrap_or_default(),
-                deployed: found.deployed,
+                deployed: Some(found.deployed),
                 ahead: found.ahead,
                 ..call.by.clone()
             }),
