@@ -65,7 +65,7 @@ pub(super) async fn start(system: &mut System, moved: &[&str]) -> anyhow::Result
 }
 
 /// The SQL that `triumvir outbox COMMAND` of the program under test prints for this kind of database.
-pub(super) async fn outbox_sql(command: &str, kind: &str) -> anyhow::Result<String> {
+async fn outbox_sql(command: &str, kind: &str) -> anyhow::Result<String> {
     let printed = run(&["outbox", command, kind]).await?.stdout;
     let printed: serde_json::Value = serde_json::from_str(&printed)?;
     Ok(printed["sql"].as_str().context("no statement")?.to_owned())

@@ -7,8 +7,7 @@
 mod workers;
 
 use std::cell::Cell;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
@@ -33,21 +32,6 @@ enum Version {
 /// The binary of an earlier revision, if the tests are to upgrade from one.
 fn earlier_binary() -> Option<PathBuf> {
     std::env::var_os(EARLIER).map(PathBuf::from)
-}
-
-/// Whether a binary has the flags with which [`Setup::new`] waits for a slow machine. The first releases lack some.
-fn can_wait(binary: &Path) -> anyhow::Result<bool> {
-    let help = Command::new(binary).args(["server", "--help"]).output()?;
-    ensure!(help.status.success(), "{help:?}");
-    let help = String::from_utf8(help.stdout)?;
-    let flags = [
-        "--away-after",
-        "--applied-wait",
-        "--unclaimed-wait",
-        "--call-timeout",
-        "--hold-max",
-    ];
-    Ok(flags.iter().all(|flag| help.contains(flag)))
 }
 
 /// Prepares the next start of a process.
@@ -90,8 +74,7 @@ async fn replace(
 async fn a_cluster_is_upgraded_under_load() -> anyhow::Result<()> {
     use Version::{Earlier, Later};
     let setup = match earlier_binary() {
-        Some(earlier) if can_wait(&earlier)? => Setup::new().long_lock_wait().binary(earlier),
-        Some(earlier) => Setup::production().without_timers().binary(earlier),
+        Some(earlier) => Setup::new().long_lock_wait().binary(earlier),
         None => Setup::new().long_lock_wait(),
     };
     let mut system = System::start_with(setup.without_encryption()).await?;

@@ -85,7 +85,6 @@ impl PeerClient {
             envelope: self.envelope(),
             vote: Some(codec::vote(&request.vote)),
             last: request.last_log_id.as_ref().map(codec::log_id),
-            leadership_transfer: request.leadership_transfer_from.is_some(),
             transferred_by: request.leadership_transfer_from.as_ref().map(codec::vote),
         };
         let response = self

@@ -91,8 +91,7 @@ pub struct Revocations {
     /// The log index of the membership that `removed_replicas` belongs to. It is compared apart from `version`.
     #[prost(uint64, tag = "5")]
     pub members_version: u64,
-    /// The subjects that have logged out of the console, each with the time before which its sessions are ended. Since feature
-    /// level 17, as the next.
+    /// The subjects that have logged out of the console, each with the time before which its sessions are ended.
     #[prost(btree_map = "string, uint64", tag = "6")]
     pub logouts: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -217,7 +216,7 @@ pub mod access_client {
             self.inner.unary(req, path, codec).await
         }
         /// Revokes a name or a certificate, or takes that back. The response is sent after the record is applied. Followers
-        /// forward the call to the leader. It needs feature level 10.
+        /// forward the call to the leader.
         pub async fn revoke(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeRequest>,
@@ -261,7 +260,7 @@ pub mod access_client {
             self.inner.unary(req, path, codec).await
         }
         /// Ends a person's sessions of the console. Only the console in a replica calls this. The response is sent after the
-        /// record is applied. Followers forward the call to the leader. It needs feature level 17.
+        /// record is applied. Followers forward the call to the leader.
         pub async fn log_out(
             &mut self,
             request: impl tonic::IntoRequest<super::LogOutRequest>,
@@ -304,7 +303,7 @@ pub mod access_server {
             request: tonic::Request<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>;
         /// Revokes a name or a certificate, or takes that back. The response is sent after the record is applied. Followers
-        /// forward the call to the leader. It needs feature level 10.
+        /// forward the call to the leader.
         async fn revoke(
             &self,
             request: tonic::Request<super::RevokeRequest>,
@@ -315,7 +314,7 @@ pub mod access_server {
             request: tonic::Request<super::ListRevocationsRequest>,
         ) -> std::result::Result<tonic::Response<super::Revocations>, tonic::Status>;
         /// Ends a person's sessions of the console. Only the console in a replica calls this. The response is sent after the
-        /// record is applied. Followers forward the call to the leader. It needs feature level 17.
+        /// record is applied. Followers forward the call to the leader.
         async fn log_out(
             &self,
             request: tonic::Request<super::LogOutRequest>,
@@ -2832,7 +2831,7 @@ pub struct ReportLossRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportLossResponse {
-    /// Not so below feature level 4.
+    /// Always true.
     #[prost(bool, tag = "1")]
     pub recorded: bool,
 }
@@ -2947,7 +2946,7 @@ pub struct StatusResponse {
     /// them and no operator has acknowledged them. At most the latest 100.
     #[prost(bytes = "bytes", repeated, tag = "27")]
     pub ended_otherwise: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The random id of the cluster, as 32 hexadecimal digits. Empty below feature level 4.
+    /// The random id of the cluster, as 32 hexadecimal digits. Empty until the first leader has recorded it.
     #[prost(string, tag = "28")]
     pub cluster_id: ::prost::alloc::string::String,
     /// For each name whose journal is in a database, or under which a copy runs. The name need not be registered.
@@ -3089,7 +3088,7 @@ pub struct ParticipantStatus {
     /// Whether that has been so for so long that new transactions that name it are refused at once.
     #[prost(bool, tag = "13")]
     pub away: bool,
-    /// What it stores its data in, such as `postgres`. Empty if its program has an earlier version.
+    /// What it stores its data in, such as `postgres`.
     #[prost(string, tag = "14")]
     pub kind: ::prost::alloc::string::String,
 }
@@ -3104,7 +3103,7 @@ pub struct IdentifyRequest {
     /// How often the asking replica has started and counted on, and 32 random bits. 0 if it does not tell that yet.
     #[prost(uint64, tag = "4")]
     pub start: u64,
-    /// Where others reach the asking replica. Empty from earlier versions.
+    /// Where others reach the asking replica.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
     /// The same number before its present start.
@@ -3284,7 +3283,7 @@ pub struct AuditEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum CopyFault {
-    /// Nothing, or something else. Copies of earlier versions do not tell.
+    /// Nothing, or something else.
     Unspecified = 0,
     /// It cannot log in to the journal's database, or cannot write there.
     Database = 1,
@@ -6079,7 +6078,7 @@ pub struct DescribeOutboxResponse {
     /// Set if the search is not complete. Repeat the request with it for further rows.
     #[prost(string, tag = "3")]
     pub resume: ::prost::alloc::string::String,
-    /// False in earlier versions, which ignore `filter`, and repair only bad rows.
+    /// Always true. The commands of c0bf932b send no `filter` without it.
     #[prost(bool, tag = "4")]
     pub has_filters: bool,
 }
@@ -7376,7 +7375,7 @@ pub struct ListResponse {
     /// Whether more transactions may follow the last one.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// These are the latest commits. A replica of an earlier version ignores `committed` in the request.
+    /// These are the latest commits.
     #[prost(bool, tag = "60")]
     pub committed: bool,
 }
@@ -8781,7 +8780,6 @@ pub mod outside_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Since feature level 6.
     #[derive(Debug, Clone)]
     pub struct OutsideClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -9107,7 +9105,6 @@ pub mod outside_server {
             request: tonic::Request<super::AttendRequest>,
         ) -> std::result::Result<tonic::Response<super::AttendResponse>, tonic::Status>;
     }
-    /// Since feature level 6.
     #[derive(Debug)]
     pub struct OutsideServer<T> {
         inner: Arc<T>,
@@ -9768,10 +9765,7 @@ pub struct RaftVoteRequest {
     pub vote: ::core::option::Option<RaftVote>,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<RaftLogId>,
-    /// The leader itself asked for this election.
-    #[prost(bool, tag = "4")]
-    pub leadership_transfer: bool,
-    /// That leader. The request overrides only its lease. Earlier releases leave this out.
+    /// The leader that has asked for this election. The request overrides only its lease.
     #[prost(message, optional, tag = "5")]
     pub transferred_by: ::core::option::Option<RaftVote>,
 }
@@ -10735,10 +10729,10 @@ pub struct HeartbeatRequest {
     /// Absent: the earlier one stays.
     #[prost(string, optional, tag = "3")]
     pub progress: ::core::option::Option<::prost::alloc::string::String>,
-    /// 1, 2 and so on within the attempt. A progress does not replace one with a higher number. Feature level 11.
+    /// 1, 2 and so on within the attempt. A progress does not replace one with a higher number.
     #[prost(uint64, tag = "4")]
     pub number: u64,
-    /// In place of all that: the run ends with the step that it is at. Feature level 15.
+    /// In place of all that: the run ends with the step that it is at.
     #[prost(message, optional, tag = "5")]
     pub passed: ::core::option::Option<SagaPassed>,
 }
@@ -10777,7 +10771,7 @@ pub struct SagaSchedule {
     /// The first time that has no saga yet. A client's value is ignored.
     #[prost(uint64, optional, tag = "5")]
     pub next_millis: ::core::option::Option<u64>,
-    /// What happens to a time while an earlier saga of this schedule is open. Level 12, as all that follow.
+    /// What happens to a time while an earlier saga of this schedule is open.
     #[prost(enumeration = "saga_schedule::Overlap", tag = "6")]
     pub overlap: i32,
     /// A time is left out if its saga would start later than this, which is a second at least. Without it there is no limit,
@@ -10995,7 +10989,7 @@ pub struct StartSagaRequest {
     /// The saga exists only if this transaction commits. Start it before the commit request.
     #[prost(bytes = "bytes", tag = "3")]
     pub txn: ::prost::bytes::Bytes,
-    /// The W3C trace context that its attempts get. It is ignored if it is invalid, and below level 12.
+    /// The W3C trace context that its attempts get. It is ignored if it is invalid.
     #[prost(string, tag = "4")]
     pub traceparent: ::prost::alloc::string::String,
 }
@@ -11032,7 +11026,7 @@ pub struct ListSagasRequest {
     /// Only sagas whose step no running worker has. With `stuck` or `failing`: either.
     #[prost(bool, tag = "8")]
     pub unserved: bool,
-    /// Only keys that begin like this. Level 12, as all that follow.
+    /// Only keys that begin like this.
     #[prost(string, tag = "9")]
     pub prefix: ::prost::alloc::string::String,
     /// In the order of their starts, the latest first.
@@ -11120,7 +11114,7 @@ pub struct CancelSagaRequest {
     /// With a reason, the cancel is in the audit log. So is every cancel of an operator.
     #[prost(string, tag = "2")]
     pub because: ::prost::alloc::string::String,
-    /// A random text. From level 12 on, a call that is repeated with the same one does not reach a successor.
+    /// A random text. A call that is repeated with the same one does not reach a successor.
     #[prost(string, tag = "3")]
     pub id: ::prost::alloc::string::String,
 }
@@ -11211,7 +11205,7 @@ pub struct SagaSkip {
     /// Also if a worker has lost an attempt at this call or local step, and could still finish it.
     #[prost(bool, tag = "6")]
     pub force: bool,
-    /// Which visit of the step is meant. 0 means the first. Level 9, as the next.
+    /// Which visit of the step is meant. 0 means the first.
     #[prost(uint32, tag = "7")]
     pub visit: u32,
     /// What follows a step that counts as done.
@@ -11240,7 +11234,7 @@ pub struct ClaimRequest {
     /// The worker renews its attempt within this time, from 500 ms to 5 minutes. 0: it does not.
     #[prost(uint64, tag = "7")]
     pub lease_millis: u64,
-    /// The worker can run ahead through consecutive local steps. It has no effect below level 15.
+    /// The worker can run ahead through consecutive local steps.
     #[prost(bool, tag = "8")]
     pub ahead: bool,
 }
@@ -11254,7 +11248,7 @@ pub struct SagaPlan {
     /// New sagas get the highest version. 0: none.
     #[prost(uint32, tag = "3")]
     pub version: u32,
-    /// The kind of the saga that gets its history. Level 9, as the next.
+    /// The kind of the saga that gets its history.
     #[prost(string, optional, tag = "4")]
     pub history: ::core::option::Option<::prost::alloc::string::String>,
     /// In a claim: for all steps together.
@@ -11288,7 +11282,7 @@ pub struct SagaStep {
     /// In a claim.
     #[prost(message, optional, tag = "9")]
     pub retry: ::core::option::Option<RetryPolicy>,
-    /// Of a wait: the signals that queue for it. Level 9, as all that follow.
+    /// Of a wait: the signals that queue for it.
     #[prost(string, repeated, tag = "10")]
     pub signals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Of a wait: it joins the children.
@@ -11454,7 +11448,7 @@ pub struct SagaAttempt {
     /// Of a local step, or of its compensation.
     #[prost(message, optional, tag = "13")]
     pub local: ::core::option::Option<LocalAttempt>,
-    /// It counts from 1 at each step. Level 9, as all that follow.
+    /// It counts from 1 at each step.
     #[prost(uint32, tag = "14")]
     pub visit: u32,
     /// The cluster's time.
@@ -11465,7 +11459,7 @@ pub struct SagaAttempt {
     pub progress: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "17")]
     pub parent: ::core::option::Option<::prost::alloc::string::String>,
-    /// The cluster's feature level, which says what the worker may send. Replicas below level 11 do not set it.
+    /// The cluster's feature level. It is 17 at least.
     #[prost(uint32, tag = "18")]
     pub feature_level: u32,
     /// The W3C trace context with which the saga, or the one that has caused it, was started.
@@ -11486,7 +11480,7 @@ pub struct LocalAttempt {
     /// No saga of this kind needs a marker from before this time.
     #[prost(uint64, tag = "4")]
     pub expired_before_millis: u64,
-    /// The attempt is a run: the worker may go on to these steps without a report. Level 15, as the next.
+    /// The attempt is a run: the worker may go on to these steps without a report.
     #[prost(message, repeated, tag = "5")]
     pub ahead: ::prost::alloc::vec::Vec<StepAhead>,
     /// After this time it begins no further step, and reports.
@@ -11568,7 +11562,7 @@ pub mod saga_release {
         Lapsed(::prost::alloc::string::String),
         #[prost(message, tag = "6")]
         Later(super::SagaLater),
-        /// Like `fatal`, for a call or local step that has done its work. Nobody can skip it as refused. Feature level 11.
+        /// Like `fatal`, for a call or local step that has done its work. Nobody can skip it as refused.
         #[prost(string, tag = "7")]
         TookEffect(::prost::alloc::string::String),
     }
@@ -11654,7 +11648,7 @@ pub struct SagaDescription {
     /// The current step has done its work, although its commit request was refused.
     #[prost(bool, optional, tag = "30")]
     pub took_effect: ::core::option::Option<bool>,
-    /// What has become of the last cancel. Level 12, as all that follow.
+    /// What has become of the last cancel.
     #[prost(enumeration = "SagaCancel", tag = "31")]
     pub cancel: i32,
     /// It is unserved or stuck, and a running worker has its step in a plan with other paths.
@@ -11669,7 +11663,7 @@ pub struct SagaDescription {
     /// It has `other_plan`, and a move would be accepted.
     #[prost(bool, tag = "35")]
     pub movable: bool,
-    /// The steps after the current one that a run may have done without a report. Level 15.
+    /// The steps after the current one that a run may have done without a report.
     #[prost(string, repeated, tag = "36")]
     pub reached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -12126,7 +12120,7 @@ pub mod sagas_client {
                 .insert(GrpcMethod::new("triumvir.v1.Sagas", "Terminate"));
             self.inner.unary(req, path, codec).await
         }
-        /// An operator lets the saga go on at its current step, in the plan that new sagas get. Level 12, as the next.
+        /// An operator lets the saga go on at its current step, in the plan that new sagas get.
         pub async fn r#move(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveSagaRequest>,
@@ -12241,7 +12235,7 @@ pub mod sagas_client {
                 .insert(GrpcMethod::new("triumvir.v1.Sagas", "Unschedule"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pauses a schedule, or lets its times count from now again. Level 12.
+        /// Pauses a schedule, or lets its times count from now again.
         pub async fn pause_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::PauseScheduleRequest>,
@@ -12352,7 +12346,7 @@ pub mod sagas_client {
             req.extensions_mut().insert(GrpcMethod::new("triumvir.v1.Sagas", "Advance"));
             self.inner.unary(req, path, codec).await
         }
-        /// Start, and in the same round of Raft a claim of that saga's first step. Below level 15, it only starts.
+        /// Start, and in the same round of Raft a claim of that saga's first step.
         pub async fn start_and_claim(
             &mut self,
             request: impl tonic::IntoRequest<super::StartAndClaimRequest>,
@@ -12550,7 +12544,7 @@ pub mod sagas_server {
             &self,
             request: tonic::Request<super::TerminateSagaRequest>,
         ) -> std::result::Result<tonic::Response<super::SagaDescription>, tonic::Status>;
-        /// An operator lets the saga go on at its current step, in the plan that new sagas get. Level 12, as the next.
+        /// An operator lets the saga go on at its current step, in the plan that new sagas get.
         async fn r#move(
             &self,
             request: tonic::Request<super::MoveSagaRequest>,
@@ -12583,7 +12577,7 @@ pub mod sagas_server {
             tonic::Response<super::SagaSchedulesResponse>,
             tonic::Status,
         >;
-        /// Pauses a schedule, or lets its times count from now again. Level 12.
+        /// Pauses a schedule, or lets its times count from now again.
         async fn pause_schedule(
             &self,
             request: tonic::Request<super::PauseScheduleRequest>,
@@ -12613,7 +12607,7 @@ pub mod sagas_server {
             &self,
             request: tonic::Request<super::AdvanceRequest>,
         ) -> std::result::Result<tonic::Response<super::AdvanceResponse>, tonic::Status>;
-        /// Start, and in the same round of Raft a claim of that saga's first step. Below level 15, it only starts.
+        /// Start, and in the same round of Raft a claim of that saga's first step.
         async fn start_and_claim(
             &self,
             request: tonic::Request<super::StartAndClaimRequest>,
@@ -13846,7 +13840,7 @@ pub struct RegisterRequest {
     #[prost(message, optional, tag = "9")]
     pub kind: ::core::option::Option<ParticipantKind>,
     /// 16 bytes: the highest transaction that the data directory knows, or has forgotten because it is over. A directory that
-    /// lacks a transaction on which the participant has voted is an old copy. Absent from earlier versions.
+    /// lacks a transaction on which the participant has voted is an old copy.
     #[prost(bytes = "bytes", optional, tag = "10")]
     pub newest: ::core::option::Option<::prost::bytes::Bytes>,
     /// The id that is stored in the data directory, or 0. A restored cluster that does not know the directory takes it over.
@@ -13912,7 +13906,7 @@ pub struct AnnounceResponse {
     pub has_leader: bool,
     #[prost(message, optional, tag = "2")]
     pub replicas: ::core::option::Option<ReplicaDirectory>,
-    /// Absent from earlier versions, and if the replica is too busy.
+    /// Absent if the replica is too busy.
     #[prost(message, optional, tag = "3")]
     pub standing: ::core::option::Option<Standing>,
     /// What operators want this copy to do. Each order is sent once.
@@ -13945,7 +13939,7 @@ pub struct Standing {
     /// The ids of all journals that were registered under this name.
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub disks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The id of the participant that has this name. Zero if the name is not registered, and from earlier versions.
+    /// The id of the participant that has this name. Zero if the name is not registered.
     #[prost(uint32, tag = "8")]
     pub participant: u32,
 }

@@ -114,17 +114,11 @@ async fn a_skipped_snapshot_is_acknowledged_when_the_log_is_on_disk() {
     replica.stop().await;
 }
 
-/// Proves: an election overrides the leader's lease if that leader has asked for it. A replica of an earlier release says
-/// so without naming the leader.
+/// Proves: an election overrides the leader's lease if that leader has asked for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_leaders_own_transfer_overrides_its_lease() {
     let former = v1::RaftVote { term: 0, ..VOTE };
-    for (leadership_transfer, transferred_by, is_granted) in [
-        (false, None, false),
-        (true, Some(former), false),
-        (true, Some(VOTE), true),
-        (true, None, true),
-    ] {
+    for (transferred_by, is_granted) in [(None, false), (Some(former), false), (Some(VOTE), true)] {
         let long_lease =
             |config: &mut Config| config.election_timeout_max = Duration::from_secs(3600);
         let (replica, mut client) = follower_with(long_lease).await;
@@ -137,7 +131,6 @@ async fn only_the_leaders_own_transfer_overrides_its_lease() {
                 granted: false,
             }),
             last: Some(log_id(1, 0)),
-            leadership_transfer,
             transferred_by,
         };
         let answer = client.vote(request.clone()).await.unwrap().into_inner();

@@ -413,7 +413,7 @@ const FORMAT: &str = include_str!("stored.txt");
 
 /// A release reads what earlier releases have written, and a replica what a newer leader writes until
 /// the feature level is raised. If this test fails, the change needs a new feature level or a new format
-/// of data folders: see docs/compatibility/README.md.
+/// of data folders: see docs/compatibility.md.
 #[test]
 fn the_formats_are_fixed() {
     let hex =

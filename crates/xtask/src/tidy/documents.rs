@@ -114,10 +114,11 @@ fn has_heading(text: &str, slug: &str) -> bool {
         })
 }
 
-/// The relative targets of inline links in a Markdown text.
+/// The relative targets of inline links in a Markdown text, outside its blocks of code.
 pub(crate) fn links(text: &str) -> Vec<String> {
-    text.split("](")
-        .skip(1)
+    text.split("```")
+        .step_by(2)
+        .flat_map(|prose| prose.split("](").skip(1))
         .filter_map(|rest| rest.split(')').next())
         .filter(|target| !target.is_empty() && !target.contains("://") && !target.contains(' '))
         .map(str::to_owned)

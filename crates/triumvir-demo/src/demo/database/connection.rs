@@ -12,8 +12,8 @@ pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 /// A connection. It ends when it is dropped.
 pub(super) enum Connection {
-    Postgres(triumvir_postgres::Console),
-    Mariadb(mariadb::Console),
+    Postgres(Box<triumvir_postgres::Console>),
+    Mariadb(Box<mariadb::Console>),
 }
 
 /// The database refused a statement, or did not answer.
@@ -28,8 +28,8 @@ pub(super) struct SqlError {
 impl Connection {
     pub(super) async fn open(engine: Engine, url: &str) -> anyhow::Result<Self> {
         Ok(match engine {
-            Engine::Postgres => Self::Postgres(postgres::connect(url).await?),
-            Engine::Mariadb => Self::Mariadb(mariadb::connect(url).await?),
+            Engine::Postgres => Self::Postgres(postgres::connect(url).await?.into()),
+            Engine::Mariadb => Self::Mariadb(mariadb::connect(url).await?.into()),
         })
     }
 
