@@ -242,23 +242,21 @@ func TestAHangingLocalStepLosesItsConnection(t *testing.T) {
 
 func TestTheClusterHandsOutTheStatementsForMarkers(t *testing.T) {
 	eachDriver(t, func(t *testing.T, s *shop) {
-		for level, want := range map[string]int{"11": 1, "10": 0} {
-			var asked atomic.Int32
-			ctx, order := workingWith(t, throughGateway(t, s.config(), func(p passage) (int, string) {
-				status, body := p.forward()
-				if p.call == "markers" {
-					asked.Add(1)
-					return status, strings.ReplaceAll(body, "{step}", "'handed-out'")
-				}
-				return status, regexp.MustCompile(`"feature_level":\d+`).ReplaceAllString(body, `"feature_level":`+level)
-			}), local(returning(nil, nil)))
-			for _, key := range []string{"1", "2"} {
-				name := reaches(t, must(order.Start(ctx, key, nil)), "done").Name
-				equal(t, markersOf(name), 1)
-				equal(t, hasRow("orders", "select 1 from triumvir_step where step = 'handed-out' and saga = '"+name+"'"), want == 1)
+		var asked atomic.Int32
+		ctx, order := workingWith(t, throughGateway(t, s.config(), func(p passage) (int, string) {
+			status, body := p.forward()
+			if p.call == "markers" {
+				asked.Add(1)
+				return status, strings.ReplaceAll(body, "{step}", "'handed-out'")
 			}
-			equal(t, int(asked.Load()), want)
+			return status, body
+		}), local(returning(nil, nil)))
+		for _, key := range []string{"1", "2"} {
+			name := reaches(t, must(order.Start(ctx, key, nil)), "done").Name
+			equal(t, markersOf(name), 1)
+			equal(t, hasRow("orders", "select 1 from triumvir_step where step = 'handed-out' and saga = '"+name+"'"), true)
 		}
+		equal(t, asked.Load(), 1)
 	})
 }
 

@@ -84,6 +84,7 @@ fn one_replica_of_three_is_no_majority_even_if_only_that_one_was_asked() {
 fn a_participant_without_its_database_is_named() {
     let mut status = status(1, Some(1), 3, 90);
     "the database cannot be reached".clone_into(&mut status.participants[0].trouble);
+    status.findings = triumvir_findings::derive(&status, &Default::default());
     let report = ClusterReport::new(&[answer(1, Some(status))]);
     let text = report.text(&Output::new(Format::Table));
     for words in ["store down 1/1", "cause:  the database cannot be reached"] {
