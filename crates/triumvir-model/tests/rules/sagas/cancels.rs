@@ -48,6 +48,7 @@ struct State {
     /// Whether the first cancel was accepted, and whether as certain.
     answer: Option<(bool, bool)>,
     has_successor: bool,
+    has_asked_for_later: bool,
 }
 
 fn name() -> SagaName {
@@ -195,7 +196,7 @@ impl Model for Run {
                 Event::Refuses,
                 Event::SkipsAsRefused,
             ]);
-            events.extend((!saga.step.postponed).then_some(Event::AsksForLater));
+            events.extend((!state.has_asked_for_later).then_some(Event::AsksForLater));
             events.extend(
                 saga.ended
                     .and(state.answer)
@@ -216,7 +217,10 @@ impl Model for Run {
             Event::Claims => state.claim()?,
             Event::Commits | Event::Fails => state.end(event == Event::Commits)?,
             Event::Refuses => state.answer_call(Release::Refused("".into()))?,
-            Event::AsksForLater => state.answer_call(Release::Later(0, None))?,
+            Event::AsksForLater => {
+                state.has_asked_for_later = true;
+                state.answer_call(Release::Later(0, None))?;
+            }
             Event::Cancels => {
                 let tags = Tags {
                     once: Some(7),
