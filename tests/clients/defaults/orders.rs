@@ -20,7 +20,7 @@ pub(super) async fn serve(
         let number = number.parse()?;
         match place(&client, &urls, number, item).await {
             Ok(_) => writeln!(output, "order placed")?,
-            Err(error) => writeln!(output, "order failed: {error:?}")?,
+            Err(error) => writeln!(output, "order failed: {error:#}")?,
         }
     }
     Ok(())
